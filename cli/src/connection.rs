@@ -90,14 +90,18 @@ impl Connection {
 
     /// Fails if the workspace does not exist, because a misspelled one looks like an empty one.
     pub(crate) async fn check_workspace(&self) -> Result<(), CommandError> {
-        let doing = format!("look into workspace `{}`", self.workspace);
+        self.check_other_workspace(&self.workspace).await
+    }
+
+    async fn check_other_workspace(&self, wanted: &WorkspaceStub) -> Result<(), CommandError> {
+        let doing = format!("look into workspace `{wanted}`");
         let workspaces = self.client.workspaces().await;
         let workspaces = workspaces.map_err(self.failed(doing.clone()))?;
         let names: Vec<&str> = workspaces
             .iter()
             .map(|workspace| workspace.stub.as_str())
             .collect();
-        if names.contains(&self.workspace.as_str()) {
+        if names.contains(&wanted.as_str()) {
             return Ok(());
         }
         let next = format!(
@@ -112,10 +116,33 @@ impl Connection {
         &self,
         name: &ApplicationName,
     ) -> Result<ApplicationView, CommandError> {
-        let doing = format!("find `{name}` in workspace `{}`", self.workspace);
+        self.application_in(&self.workspace, name).await
+    }
+
+    /// The application with this name, if there is one.
+    pub(crate) async fn application_if_any(
+        &self,
+        name: &str,
+    ) -> Result<Option<ApplicationView>, CommandError> {
+        let Ok(name) = ApplicationName::parse(name) else {
+            return Ok(None);
+        };
+        match self.application(&name).await {
+            Err(error) if error.code == code::NOT_FOUND => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Looks an application up in any workspace.
+    pub(crate) async fn application_in(
+        &self,
+        workspace: &WorkspaceStub,
+        name: &ApplicationName,
+    ) -> Result<ApplicationView, CommandError> {
+        let doing = format!("find `{name}` in workspace `{workspace}`");
         let found = self
             .client
-            .applications(Some(&self.workspace), Some(name.as_str()))
+            .applications(Some(workspace), Some(name.as_str()))
             .await
             .map_err(self.failed(doing.clone()))?;
         let is_meant = |view: &ApplicationView| name.is_same(&view.name);
@@ -124,7 +151,7 @@ impl Connection {
         }
         let mut others = self
             .client
-            .applications(Some(&self.workspace), None)
+            .applications(Some(workspace), None)
             .await
             .map_err(self.failed(doing.clone()))?;
         // Pacemakers of the first release compare names exactly.
@@ -132,12 +159,12 @@ impl Connection {
             return Ok(others.swap_remove(found));
         }
         if others.is_empty() {
-            self.check_workspace().await?;
+            self.check_other_workspace(workspace).await?;
         }
         let names: Vec<&str> = others.iter().map(|view| view.name.as_str()).collect();
         Err(
             CommandError::new(code::NOT_FOUND, doing, "no application there has that name")
-                .next(not_found_hint(name.as_str(), &names, &self.workspace)),
+                .next(not_found_hint(name.as_str(), &names, workspace)),
         )
     }
 

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use common::api::ApplicationView;
-use common::api::applications::DELETE;
+use common::api::applications::{DELETE, DELETE_WITHOUT_BACKUP};
 use common::api::settings::{CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter};
 use common::id::ApplicationName;
 use common::manifest::service::PARAMETERS;
@@ -12,7 +12,8 @@ use crate::confirm;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandError;
 use crate::job::finish;
-use crate::suggestion::without_asking;
+use crate::service::has_final_backup;
+use crate::suggestion::{typed_application, without_asking};
 
 /// Arguments of `pm delete`.
 #[derive(Debug, Args)]
@@ -25,6 +26,9 @@ pub(crate) struct DeleteArguments {
     /// Return immediately instead of waiting.
     #[arg(long)]
     detach: bool,
+    /// Do not make a final backup of its databases and directories.
+    #[arg(long)]
+    no_backup: bool,
 }
 
 /// Asks for confirmation, deletes the application, and waits for it unless `--detach` is given.
@@ -36,11 +40,12 @@ pub(crate) async fn run(
         application: name,
         yes,
         detach,
+        no_backup,
     } = arguments;
     let application = connection.application(name).await?;
     let doing = format!("delete `{}`", application.name);
     if !yes {
-        confirm(&application, &doing)?;
+        confirm(&application, arguments, &doing)?;
     }
     if application.versions.is_empty() && unset_all(connection, name, &application, &doing).await? {
         let output = connection.output;
@@ -48,12 +53,33 @@ pub(crate) async fn run(
             format!("Deleted `{name}` and its settings.")
         });
     }
+    let endpoint = if *no_backup {
+        &DELETE_WITHOUT_BACKUP
+    } else {
+        &DELETE
+    };
     let started = connection
         .client
-        .change(&DELETE, application.id, &(), Some(&idempotency_key()?))
+        .change(endpoint, application.id, &(), Some(&idempotency_key()?))
         .await
         .map_err(connection.failed(doing.clone()))?;
-    finish(connection, &started, &doing, *detach).await
+    finish(connection, &started, &doing, *detach).await?;
+    let job = connection.client.job(started.job).await;
+    // The job says whether there was a backup: pacemakers of earlier releases make none.
+    if job.is_ok_and(|view| view.job.has_final_backups()) {
+        let typed = typed_application(&application);
+        for service in application
+            .services
+            .iter()
+            .filter(|one| has_final_backup(one))
+        {
+            let service = &service.name;
+            connection.progress.line(&format!(
+                "A final backup of `{service}` is kept for a week. To get the data back, deploy `{name}` again and run `pm service restore {typed} {service}`."
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Unsets all variables of an application that was never deployed. Unless it has services or a repository, that
@@ -87,7 +113,11 @@ async fn unset_all(
 }
 
 /// A deleted application cannot be recovered, so the user has to type its name again.
-fn confirm(application: &ApplicationView, doing: &str) -> Result<(), CommandError> {
+fn confirm(
+    application: &ApplicationView,
+    arguments: &DeleteArguments,
+    doing: &str,
+) -> Result<(), CommandError> {
     let ApplicationView {
         name,
         workspace,
@@ -104,14 +134,25 @@ fn confirm(application: &ApplicationView, doing: &str) -> Result<(), CommandErro
         true => String::new(),
         false => format!(", and all data in {} is deleted", data.join(", ")),
     };
+    let has_backups = !arguments.no_backup && services.iter().any(has_final_backup);
+    let end = if has_backups {
+        "A final backup of each database and directory is kept for a week"
+    } else {
+        "This cannot be undone"
+    };
     let happens = match versions.is_empty() {
         true => format!(
             "`{name}` in workspace `{workspace}` was never deployed. Its settings will be deleted."
         ),
         false => format!(
-            "All versions of `{name}` in workspace `{workspace}` are stopped and removed{data}. This cannot be undone."
+            "All versions of `{name}` in workspace `{workspace}` are stopped and removed{data}. {end}."
         ),
     };
-    let sure = without_asking(&format!("delete {name}"), workspace);
+    let flag = if arguments.no_backup {
+        " --no-backup"
+    } else {
+        ""
+    };
+    let sure = without_asking(&format!("delete {name}{flag}"), workspace);
     confirm::ask(&happens, name.as_str(), doing, &sure)
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use common::api::JobView;
 use common::id::{Generation, JobId};
-use common::job::{Job, JobState, Step, StepName};
+use common::job::{Job, JobKind, JobState, Step, StepName};
 use tokio::time::Instant;
 
 use crate::connection::Connection;
@@ -118,7 +118,7 @@ fn failure(view: &JobView, doing: &str) -> CommandError {
         doing,
         format!(
             "step `{}` failed ({}): {}",
-            word(&failure.step),
+            step_word(view.job.kind, failure.step),
             failure.code,
             failure.message
         ),
@@ -194,7 +194,7 @@ impl StepsShown {
             let is_new = !self.ended.contains(&step.name);
             if is_new && matches!(step.state, JobState::Succeeded | JobState::Failed) {
                 self.ended.push(step.name);
-                progress.line(&step_line(step));
+                progress.line(&step_line(view.job.kind, step));
             }
         }
         let current = view
@@ -206,13 +206,21 @@ impl StepsShown {
             && self.under_way != Some(step.name)
         {
             self.under_way = Some(step.name);
-            progress.spin(&word(&step.name));
+            progress.spin(&step_word(view.job.kind, step.name));
         }
     }
 }
 
+/// The name of a step for users.
+fn step_word(kind: JobKind, step: StepName) -> String {
+    match (kind, step) {
+        (JobKind::Delete, StepName::Package) => "backup".to_owned(),
+        _ => word(&step),
+    }
+}
+
 /// A finished step, with its duration.
-pub(crate) fn step_line(step: &Step) -> String {
+pub(crate) fn step_line(kind: JobKind, step: &Step) -> String {
     let mark = match step.state {
         JobState::Succeeded => "ok",
         JobState::Failed => "FAILED",
@@ -224,7 +232,7 @@ pub(crate) fn step_line(step: &Step) -> String {
         (Some(started), Some(ended)) => took(ended.since(started)),
         (Some(_) | None, _) => String::new(),
     };
-    format!("  {:<10} {mark:<8}{took}", word(&step.name))
+    format!("  {:<10} {mark:<8}{took}", step_word(kind, step.name))
         .trim_end()
         .to_owned()
 }
@@ -318,6 +326,9 @@ mod tests {
             started: Some(Timestamp(100)),
             ended: Some(Timestamp(142)),
         };
-        assert_eq!(step_line(&step), "  healthy    ok      42 ms");
+        assert_eq!(
+            step_line(JobKind::Deploy, &step),
+            "  healthy    ok      42 ms"
+        );
     }
 }

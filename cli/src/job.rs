@@ -194,7 +194,7 @@ fn detail(view: &JobView) -> String {
         job.by.as_deref().unwrap_or("-")
     );
     for step in &job.steps {
-        text.push_str(&step_line(step));
+        text.push_str(&step_line(job.kind, step));
         text.push('\n');
     }
     if let Some(failure) = &job.failure {

@@ -9,6 +9,8 @@
 mod backup;
 mod change;
 mod client;
+mod clone;
+mod copy;
 mod empty;
 mod list;
 mod moving;
@@ -16,10 +18,11 @@ mod restore;
 mod store;
 mod transfer;
 mod tunnel;
+mod upload;
 
 use std::io::{self, IsTerminal as _};
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum as _};
 use common::api::ApplicationView;
 use common::api::applications::ServiceView;
 use common::api::runs::RunRequest;
@@ -31,6 +34,7 @@ use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::run::{attend, terminal};
 
+pub(crate) use self::change::has_final_backup;
 pub(crate) use self::client::run as run_client;
 
 #[derive(Debug, Subcommand)]
@@ -44,6 +48,8 @@ pub(crate) enum ServiceVerb {
     Show(ServiceTarget),
     /// Open the shell of a database (psql, mysql, redis-cli) with the application's credentials, or a shell in a
     /// directory.
+    ///
+    /// The name of a copy that `pm service restore --into` has made opens that copy.
     Shell(ServiceTarget),
     /// Forward a port on this machine to a database, until Ctrl-C.
     Tunnel(tunnel::TunnelArguments),
@@ -52,19 +58,21 @@ pub(crate) enum ServiceVerb {
     /// Import data from standard input into a service.
     ///
     /// For a database, this is SQL or the output of pg_dump, also compressed by gzip; for Redis, an export of another
-    /// one; for a directory, a tar.gz.
-    Import(ServiceTarget),
+    /// one; for a directory, a tar.gz. A backup is made first, and kept for a week.
+    Import(transfer::ImportArguments),
     /// Make a backup, or schedule, download and delete backups.
     Backup(backup::BackupArguments),
-    /// Replace a service's data with a backup.
+    /// Replace a service's data with a backup, or restore a copy next to it.
     Restore(restore::RestoreArguments),
+    /// Replace a service's data with the current data of another application, also in another workspace.
+    Clone(clone::CloneArguments),
     /// Add a service that the manifest does not ask for, even before the first deployment.
     Create(change::CreateArguments),
     /// Let an application use a service of another application.
     Attach(change::AttachArguments),
     /// Remove a service that `create` or `attach` added; its data is kept.
     Detach(change::DetachArguments),
-    /// Delete the data of a service that the application no longer uses, with its backups.
+    /// Delete the data of a service that the application no longer uses; a final backup is kept for a week.
     Delete(change::DeleteArguments),
     /// Change a service's password with a new release.
     ///
@@ -99,7 +107,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> Result<(
     match verb {
         ServiceVerb::List { application } => list::run(connection, application.as_ref()).await,
         ServiceVerb::Show(target) => list::show(connection, target).await,
-        ServiceVerb::Shell(target) => enter(connection, target, ClientTask::Shell).await,
+        ServiceVerb::Shell(target) => copy::shell(connection, target).await,
         ServiceVerb::Tunnel(arguments) => tunnel::run(connection, arguments).await,
         ServiceVerb::Export(target) => {
             if io::stdout().is_terminal() {
@@ -109,11 +117,15 @@ pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> Result<(
             }
             transfer::export(connection, target).await
         }
-        ServiceVerb::Import(target) => {
+        ServiceVerb::Import(arguments) => {
+            let target = &arguments.target;
             if io::stdin().is_terminal() {
                 let why = "the data is read from standard input: redirect a file to it with `<`";
                 let doing = format!("import into a service of `{}`", target.application);
                 return Err(CommandError::new(code::USAGE, doing, why));
+            }
+            if !arguments.no_backup {
+                transfer::back_up_first(connection, target).await?;
             }
             transfer::import(connection, target).await
         }
@@ -122,6 +134,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> Result<(
             empty::run(connection, arguments).await
         }
         ServiceVerb::Restore(arguments) => restore::run(connection, arguments).await,
+        ServiceVerb::Clone(arguments) => clone::run(connection, arguments).await,
         ServiceVerb::Create(arguments) => change::create(connection, arguments).await,
         ServiceVerb::Attach(arguments) => change::attach(connection, arguments).await,
         ServiceVerb::Detach(arguments) => change::detach(connection, arguments).await,
@@ -167,21 +180,9 @@ async fn enter_with(
 
 /// The request that runs a task of a service's client.
 fn request(target: &ServiceTarget, task: ClientTask) -> RunRequest {
-    let word = match task {
-        ClientTask::Shell => "shell",
-        ClientTask::Export => "export",
-        ClientTask::Import => "import",
-        ClientTask::Backup => "backup",
-        ClientTask::Restore => "restore",
-        ClientTask::Swap => "swap",
-        ClientTask::Discard => "discard",
-        ClientTask::Pack => "pack",
-        ClientTask::Unpack => "unpack",
-        ClientTask::Url => "url",
-        ClientTask::Connect => "connect",
-    };
+    let word = task.to_possible_value().unwrap_or_default();
     let mut command = vec![PM.to_owned()];
-    command.extend(["service", "client", word].map(str::to_owned));
+    command.extend(["service", "client", word.get_name()].map(str::to_owned));
     command.extend(target.service.iter().map(ToString::to_string));
     RunRequest {
         command,
@@ -201,8 +202,17 @@ async fn find(
     doing: &str,
 ) -> Result<(ApplicationView, ServiceView), CommandError> {
     let application = connection.application(&target.application).await?;
+    choose(application, target.service.as_ref(), doing)
+}
+
+/// The same among the services of an application that was already looked up.
+fn choose(
+    application: ApplicationView,
+    name: Option<&ServiceName>,
+    doing: &str,
+) -> Result<(ApplicationView, ServiceView), CommandError> {
     let services = application.services.iter();
-    let mut chosen = services.clone().filter(|service| match &target.service {
+    let mut chosen = services.clone().filter(|service| match name {
         Some(name) => service.name == *name,
         None => service.plugin.as_str() != PARAMETERS,
     });

@@ -3,6 +3,7 @@
 //! The server, its clients and the OpenAPI document take paths, types and rights from the same [`Endpoint`].
 
 pub mod applications;
+pub mod backups;
 pub mod buckets;
 pub mod certificates;
 pub mod changes;

@@ -71,7 +71,7 @@ pub enum StepName {
     Services,
     /// Prepare commands run on a builder node.
     Prepare,
-    /// The built package is stored.
+    /// The built package is stored. In a deletion, final backups are made.
     Package,
     /// Release commands run, such as migrations.
     Release,
@@ -134,6 +134,12 @@ pub struct JobFailure {
 }
 
 impl Job {
+    /// True for a deletion that begins with backups. Its step `package` makes them.
+    #[must_use]
+    pub fn has_final_backups(&self) -> bool {
+        self.kind == JobKind::Delete && self.steps.iter().any(|step| step.name == StepName::Package)
+    }
+
     /// What remains of a job that was not completed, in words.
     #[must_use]
     pub fn aftermath(&self) -> &'static str {
@@ -143,6 +149,8 @@ impl Job {
         };
         if self.kind == JobKind::Run {
             "its changes remain, and it is not run again automatically"
+        } else if self.kind == JobKind::Delete {
+            "nothing was deleted"
         } else if has_begun(StepName::Release) {
             "what the job had started has been stopped, but the changes made by its release commands remain"
         } else {

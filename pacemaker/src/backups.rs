@@ -1,5 +1,6 @@
 //! Backups of services: the leader carries out the orders to make them and to restore them (`restore`). It also orders
-//! those that are due by plan, and deletes what is left of old ones (`upkeep`).
+//! those that are due by a schedule, deletes what is left of old ones (`upkeep`), and tests new ones (`test_restore`).
+//! The bytes are on the pacemakers or in a bucket (`storage`).
 //!
 //! ```text
 //! pm service client backup ──► a heart ──► a package on a majority ──► NoteBackup
@@ -16,35 +17,34 @@ pub(crate) mod bucket;
 mod client;
 mod gzip;
 mod restore;
+mod storage;
+mod test_restore;
 mod upkeep;
 
 use std::io;
 use std::time::Duration;
 
-use bytes::Bytes;
-use common::assignment::{PACKAGE_MAX_BYTES, PackageReference};
-use common::digest::Hasher;
+use common::assignment::PackageReference;
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::manifest::service::Copies;
 use common::protocol::ProtocolVersion;
-use futures_util::{Stream, StreamExt as _, stream};
+use futures_util::{StreamExt as _, stream};
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, CommitPackage, NoteBackup};
+use pacemaker_core::command::{Command, NoteBackup};
 use pacemaker_core::services::DueBackup;
 
-use crate::blobs::{Packages, ReceiveError};
+use crate::blobs::Packages;
 use crate::duties::{Duty, Next};
 use crate::leader::Leader;
 use crate::one_off::OneOffs;
 use crate::raft::Proposer;
-use crate::random::random_key;
-use crate::services::{Content, Transfer};
-use pacemaker_core::records::backups::{Backup, BackupLocation};
-use pacemaker_core::records::people::Scope;
+use crate::services::Transfer;
+use pacemaker_core::records::backups::BackupLocation;
 
-use self::bucket::{LONGEST, Store};
 use self::client::output;
-use self::gzip::{Trailer, packed};
+use self::gzip::packed;
+pub(crate) use self::storage::read;
+pub(crate) use self::test_restore::TestRestores;
 pub(crate) use self::upkeep::{Discards, Upkeep};
 
 /// Attempts at an order before it fails: nodes and servers may be unavailable for a moment.
@@ -156,6 +156,7 @@ impl BackupKeeper {
         }
         let is_told = self.one_offs.replica.read(State::protocol) >= ProtocolVersion::THIRD;
         let stored = outcome.as_ref().ok().and_then(Option::as_ref);
+        let is_stored = stored.is_some();
         let restored_size = stored.and_then(|stored| stored.restored_size);
         let outcome = outcome.map(|stored| stored.map(|stored| (stored.content, stored.place)));
         let command = Command::NoteBackup(NoteBackup {
@@ -166,6 +167,9 @@ impl BackupKeeper {
             outcome: outcome.map_err(|error| error.to_string()),
         });
         self.note(command).await;
+        if is_stored {
+            self.trim_nightly(due).await;
+        }
         tokio::spawn(self.clone().sweep());
     }
 
@@ -261,68 +265,6 @@ impl BackupKeeper {
         Ok(stored)
     }
 
-    /// Stores a backup in the cluster's bucket, or on the pacemakers.
-    async fn store(&self, due: &DueBackup, bytes: Content) -> io::Result<Stored> {
-        let (bytes, trailer) = Trailer::of(bytes);
-        let stored = |content: PackageReference, place| Stored {
-            restored_size: Some(trailer.unpacked_size(content.size)),
-            content,
-            place,
-        };
-        let current = self.one_offs.replica.read(|state| {
-            let buckets = state.buckets();
-            let number = buckets.current?;
-            // These names help people who look for a backup in the bucket after the cluster is lost.
-            let (workspace, name) = state.place_in_words(Scope::Application(due.application));
-            Some((
-                number,
-                buckets.known.get(&number)?.clone(),
-                state.cluster()?.0.to_owned(),
-                format!("{}/{}", workspace?, name?),
-            ))
-        });
-        let Some((number, bucket, cluster, names)) = current else {
-            return Ok(stored(self.keep(bytes).await?, BackupLocation::Pacemakers));
-        };
-        let store = Store::open(&bucket, &self.one_offs.sealer, LONGEST)?;
-        // Another leader may be working on the same order. `NoteBackup` finds the order in the name.
-        let chance =
-            random_key().ok_or_else(|| io::Error::other("could not generate random bytes"))?;
-        let (service, order) = (&due.service, due.order.order);
-        let key = format!("{cluster}/{names}/{service}/{order}-{chance}.gz");
-        let content = store.write(&key, bytes).await?;
-        Ok(stored(content, BackupLocation::Bucket { number, key }))
-    }
-
-    async fn read(&self, backup: &Backup) -> io::Result<Content> {
-        read(&self.one_offs, &self.packages, backup).await
-    }
-
-    /// Reads a whole object to learn its size and digest, because it will become a backup.
-    async fn adopt(&self, place: &BackupLocation) -> io::Result<Stored> {
-        let BackupLocation::Bucket { number, key } = place else {
-            return Err(io::Error::other("it is not in a bucket"));
-        };
-        let (mut bytes, trailer) = Trailer::of(self.open(*number)?.bytes(key).await?);
-        let (mut hasher, mut size) = (Hasher::default(), 0);
-        while let Some(piece) = bytes.next().await {
-            let piece = piece?;
-            hasher.update(&piece);
-            size += piece.len() as u64;
-        }
-        let digest = hasher.finish();
-        Ok(Stored {
-            restored_size: Some(trailer.unpacked_size(size)),
-            content: PackageReference { digest, size },
-            place: place.clone(),
-        })
-    }
-
-    /// Opens a known bucket.
-    fn open(&self, number: u32) -> io::Result<Store> {
-        open(&self.one_offs, number)
-    }
-
     /// Copies the service, unless it moves together with all files of its application.
     fn transfer(&self, due: &DueBackup) -> io::Result<Option<Transfer>> {
         if due.order.moves.is_some() {
@@ -330,58 +272,4 @@ impl BackupKeeper {
         }
         Transfer::of(due.application, &due.service, &self.one_offs.means()).map(Some)
     }
-
-    /// Stores the bytes on a majority of the pacemakers.
-    async fn keep(
-        &self,
-        bytes: impl Stream<Item = io::Result<Bytes>> + Unpin,
-    ) -> io::Result<PackageReference> {
-        let store = &self.packages.store;
-        let taken = store.take_unnamed::<io::Error>(PACKAGE_MAX_BYTES, bytes);
-        let content = taken.await.map_err(|error| match error {
-            ReceiveError::Io(error) => error,
-            ReceiveError::TooLong(most) => io::Error::other(format!(
-                "it has more than {} MB even when compressed, which is the limit on pacemakers: store backups in a bucket (`pm service store`)",
-                most >> 20
-            )),
-            error => io::Error::other(host::error_chain(&error)),
-        })?;
-        let kept = store.keep(&content.digest);
-        let pushed = self.packages.pushes.to_majority(&content).await;
-        pushed.map_err(|error| io::Error::other(error.to_string()))?;
-        let package = content.clone();
-        let committed = self
-            .proposer
-            .propose(Command::CommitPackage(CommitPackage { package }));
-        let committed = committed.await.map_err(io::Error::other)?;
-        committed.map_err(|rejection| io::Error::other(rejection.message))?;
-        drop(kept);
-        Ok(content)
-    }
-}
-
-/// Reads a backup from where it is stored.
-pub(crate) async fn read(
-    one_offs: &OneOffs,
-    packages: &Packages,
-    backup: &Backup,
-) -> io::Result<Content> {
-    match &backup.place {
-        BackupLocation::Pacemakers => packages.bytes(&backup.content).await,
-        BackupLocation::Bucket { number, key } => {
-            open(one_offs, *number)?.read(key, &backup.content).await
-        }
-        BackupLocation::Beside { .. } => {
-            let why = "it is next to the live data, and was never written to a file: restore it";
-            Err(io::Error::other(why))
-        }
-    }
-}
-
-fn open(one_offs: &OneOffs, bucket: u32) -> io::Result<Store> {
-    let known = |state: &State| state.buckets().known.get(&bucket).cloned();
-    let bucket = one_offs.replica.read(known);
-    let bucket =
-        bucket.ok_or_else(|| io::Error::other("its bucket was removed from the cluster"))?;
-    Store::open(&bucket, &one_offs.sealer, LONGEST)
 }

@@ -4,6 +4,7 @@
 
 mod applications;
 mod authentication;
+mod backups;
 mod buckets;
 mod certificates;
 mod changes;

@@ -16,7 +16,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-use crate::backups::{BackupKeeper, Discards, Upkeep};
+use crate::backups::{BackupKeeper, Discards, TestRestores, Upkeep};
 use crate::blobs::{Blobs, CronLogs, Packages};
 use crate::certificates::CertificateKeeper;
 use crate::config::Config;
@@ -231,6 +231,7 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
     tasks.spawn(duties.clone().run(AbandonedPreviews(repositories)));
     tasks.spawn(duties.clone().run(backups.clone()));
     tasks.spawn(duties.clone().run(Discards(backups.clone())));
+    tasks.spawn(duties.clone().run(TestRestores(backups.clone())));
     tasks.spawn(duties.clone().run(Upkeep(backups)));
     tasks.spawn(duties.run(CertificateKeeper::new(proposer, one_offs)));
 }

@@ -5,11 +5,12 @@ use std::time::Duration;
 use clap::Args;
 use common::api::NoQuery;
 use common::api::applications::{ServiceView, VIEW};
+use common::api::backups::{BackupOccasion, TEMPORARY, TemporaryRequest};
 use common::api::buckets::{ADOPT, AdoptRequest};
 use common::api::services::{
-    BACK_UP, BackupPlan, DELETE_BACKUP, DOWNLOAD, OrderAccepted, PLAN, PlanRequest,
+    BACK_UP, BackupPlan, DELETE_BACKUP, DOWNLOAD, OrderAccepted, OrderView, PLAN, PlanRequest,
 };
-use common::id::ServiceName;
+use common::id::{ApplicationId, ServiceName};
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -23,9 +24,9 @@ use crate::value;
 /// Arguments of `pm service backup`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-  pm service backup shop                       makes a backup now
+  pm service backup shop                       makes a backup now, in addition to the nightly ones
   pm service backup shop --every 24 --keep 14  makes one every day, and keeps two weeks of them
-  pm service backup shop --every 0             stops scheduled backups
+  pm service backup shop --every 0             stops scheduled backups, including the nightly ones
   pm service backup shop --download 3 > 3.gz   writes backup 3 to a file
   pm service backup shop --delete 3            deletes backup 3")]
 pub(crate) struct BackupArguments {
@@ -37,7 +38,7 @@ pub(crate) struct BackupArguments {
     /// Keep so many of the newest backups [default: as before, or 7].
     #[arg(long, value_name = "COUNT", value_parser = value::count, requires = "every")]
     keep: Option<u32>,
-    /// Delete the backup with this number, or the data that a restore replaced.
+    /// Delete the backup with this number, a copy, or the data that a restore replaced.
     #[arg(long, value_name = "NUMBER", conflicts_with = "every")]
     delete: Option<u64>,
     /// Write the backup with this number to standard output, compressed by gzip.
@@ -100,6 +101,7 @@ pub(super) async fn run(
         )
         .await;
     }
+    wait_for_backup(connection, (application.id, &service.name), &doing).await?;
     let accepted = match &arguments.adopt {
         None => client.change(&BACK_UP, names, &(), Some(&key)).await,
         Some(object) => {
@@ -112,7 +114,13 @@ pub(super) async fn run(
         }
     };
     let accepted = accepted.map_err(connection.failed(doing.clone()))?;
-    let service = follow(connection, target, &service.name, accepted, &doing).await?;
+    let service = follow(
+        connection,
+        (application.id, &service.name),
+        accepted,
+        &doing,
+    )
+    .await?;
     let made = service.backups.iter().max_by_key(|backup| backup.number);
     connection.output.result(&made, |made| match made {
         Some(backup) => format!(
@@ -125,45 +133,85 @@ pub(super) async fn run(
     })
 }
 
-/// Waits until a task is done. It continues even if nobody waits for it.
+/// Makes a backup that is kept for a week, and returns its number.
+pub(super) async fn make_temporary(
+    connection: &Connection,
+    (application, service): (ApplicationId, &ServiceName),
+    occasion: BackupOccasion,
+) -> Result<u64, CommandError> {
+    let doing = format!("back up `{service}`");
+    wait_for_backup(connection, (application, service), &doing).await?;
+    let (names, key) = ((application, service.clone()), idempotency_key()?);
+    let request = TemporaryRequest { occasion };
+    let accepted = connection
+        .client
+        .change(&TEMPORARY, names, &request, Some(&key));
+    let accepted = accepted.await.map_err(connection.failed(&doing))?;
+    let backups = follow(connection, (application, service), accepted, &doing)
+        .await?
+        .backups;
+    let made = backups
+        .iter()
+        .filter(|backup| backup.occasion == Some(occasion));
+    let number = made.map(|backup| backup.number).max();
+    number.ok_or_else(|| CommandError::new(code::FAILED, doing, "the backup was deleted"))
+}
+
+/// Waits for a backup that is being made, such as the nightly one, because a service does one thing at a time.
+pub(super) async fn wait_for_backup(
+    connection: &Connection,
+    names: (ApplicationId, &ServiceName),
+    doing: &str,
+) -> Result<(), CommandError> {
+    let is_idle = |service: &ServiceView| service.under_way != Some(OrderView::BackUp);
+    wait_until(connection, names, doing, is_idle)
+        .await
+        .map(|_| ())
+}
+
+/// Waits until a task is done. It continues even if this command is interrupted.
 pub(super) async fn follow(
     connection: &Connection,
-    target: &ServiceTarget,
-    service: &ServiceName,
+    names: (ApplicationId, &ServiceName),
     accepted: OrderAccepted,
     doing: &str,
 ) -> Result<ServiceView, CommandError> {
-    let client = &connection.client;
     let at = accepted.at.as_ref();
-    let (application, service) = match at {
-        Some(at) => (at.application, &at.service),
-        None => (
-            connection.application(&target.application).await?.id,
-            service,
-        ),
+    let names = at.map_or(names, |at| (at.application, &at.service));
+    let has_ended = |service: &ServiceView| {
+        let ended = service.ended.as_ref();
+        ended.is_some_and(|ended| ended.order >= accepted.order)
     };
-    connection.progress.spin(&format!("{doing} …"));
+    let service = wait_until(connection, names, doing, has_ended).await?;
+    match service
+        .ended
+        .as_ref()
+        .and_then(|ended| ended.failure.clone())
+    {
+        Some(why) => Err(CommandError::new(code::FAILED, doing, why)),
+        None => Ok(service),
+    }
+}
+
+async fn wait_until(
+    connection: &Connection,
+    (application, service): (ApplicationId, &ServiceName),
+    doing: &str,
+    is_reached: impl Fn(&ServiceView) -> bool,
+) -> Result<ServiceView, CommandError> {
+    let mut is_spinning = false;
     loop {
-        let application = client.get(&VIEW, application, &NoQuery {}).await;
-        let application = application.map_err(connection.failed(doing))?;
-        let mut services = application.services.into_iter();
-        let Some(service) = services.find(|one| one.name == *service) else {
-            return Err(CommandError::new(
-                code::FAILED,
-                doing,
-                "the service was deleted",
-            ));
-        };
-        let ended = service
-            .ended
-            .as_ref()
-            .filter(|ended| ended.order >= accepted.order);
-        if let Some(ended) = ended {
+        let view = connection.client.get(&VIEW, application, &NoQuery {}).await;
+        let mut services = view.map_err(connection.failed(doing))?.services.into_iter();
+        let service = services.find(|one| one.name == *service);
+        let service = service
+            .ok_or_else(|| CommandError::new(code::FAILED, doing, "the service was deleted"))?;
+        if is_reached(&service) {
             connection.progress.clear();
-            return match &ended.failure {
-                Some(why) => Err(CommandError::new(code::FAILED, doing, why.clone())),
-                None => Ok(service),
-            };
+            return Ok(service);
+        }
+        if !std::mem::replace(&mut is_spinning, true) {
+            connection.progress.spin(&format!("{doing} …"));
         }
         tokio::time::sleep_until(Instant::now() + ASK_INTERVAL).await;
     }

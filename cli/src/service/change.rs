@@ -1,19 +1,24 @@
 //! `pm service create`, `attach`, `detach`, `delete` and `rotate`.
 
 use clap::Args;
+use common::api::applications::ServiceView;
+use common::api::backups::BackupOccasion;
 use common::api::services::{
-    ADD, ATTACH, AttachRequest, DETACH, Origin, REMOVE, ROTATE, ServiceRequest,
+    ADD, ATTACH, AttachRequest, DETACH, Origin, REMOVE, REMOVE_WITHOUT_BACKUP, ROTATE,
+    ServiceRequest,
 };
 use common::id::{ApplicationName, PluginName, ServiceName};
+use common::manifest::service::{FILESYSTEM, database};
 use serde_json::json;
 
+use super::backup::make_temporary;
 use super::{ServiceTarget, find};
 use crate::confirm;
 use crate::connection::{Connection, idempotency_key};
-use crate::error::CommandError;
+use crate::error::{CommandError, code};
 use crate::job::finish;
 use crate::new_application;
-use crate::suggestion::without_asking;
+use crate::suggestion::{typed_application, without_asking};
 
 /// Arguments of `pm service create`.
 #[derive(Debug, Args)]
@@ -61,6 +66,9 @@ pub(crate) struct DeleteArguments {
     /// Skip the confirmation prompt.
     #[arg(long)]
     yes: bool,
+    /// Do not make a final backup.
+    #[arg(long)]
+    no_backup: bool,
 }
 
 pub(super) async fn create(
@@ -141,7 +149,7 @@ pub(super) async fn detach(
     finish(connection, &started, &doing, false).await
 }
 
-/// Deleted data cannot be recovered, so the user has to type the service's name again.
+/// Only the last backup outlives the service, so the user has to type the service's name again.
 pub(super) async fn delete(
     connection: &Connection,
     arguments: &DeleteArguments,
@@ -150,27 +158,59 @@ pub(super) async fn delete(
         application: name,
         service,
         yes,
+        no_backup,
     } = arguments;
     let application = connection.application(name).await?;
     let doing = format!("delete `{service}` of `{name}`");
     if !yes {
         let workspace = &application.workspace;
         let happens = format!(
-            "All data of `{service}` of `{name}` in workspace `{workspace}` will be deleted, with its backups. This cannot be undone."
+            "All data of `{service}` of `{name}` in workspace `{workspace}` will be deleted. Only its last backup is kept, for a week."
         );
-        let sure = without_asking(&format!("service delete {name} {service}"), workspace);
+        let flag = if *no_backup { " --no-backup" } else { "" };
+        let sure = without_asking(&format!("service delete {name} {service}{flag}"), workspace);
         confirm::ask(&happens, service.as_str(), &doing, &sure)?;
     }
-    let names = (application.id, service.clone());
-    let key = idempotency_key()?;
-    let deleted = connection
-        .client
-        .change(&REMOVE, names, &(), Some(&key))
-        .await;
-    deleted.map_err(connection.failed(doing))?;
-    connection
-        .output
-        .result(&json!({}), |_| format!("Deleting `{service}` of `{name}`."))
+    let mut services = application.services.iter();
+    let view = services.find(|one| one.name == *service && !one.is_used);
+    // The pacemaker would make the backup too, but a large one takes longer than a request may.
+    let has_backup = !no_backup && view.is_some_and(has_final_backup) && {
+        let made = make_temporary(
+            connection,
+            (application.id, service),
+            BackupOccasion::Deletion,
+        );
+        match made.await {
+            Err(error) if error.code == code::FAILED => {
+                return Err(
+                    error.next("nothing was deleted; to delete it anyway, add `--no-backup`")
+                );
+            }
+            // It cannot have backups, or the pacemakers are of an earlier release.
+            made => made.is_ok(),
+        }
+    };
+    let endpoint = if *no_backup || has_backup {
+        &REMOVE_WITHOUT_BACKUP
+    } else {
+        &REMOVE
+    };
+    let (names, key) = ((application.id, service.clone()), idempotency_key()?);
+    let deleted = connection.client.change(endpoint, names, &(), Some(&key));
+    deleted.await.map_err(connection.failed(doing))?;
+    connection.output.result(&json!({}), |_| {
+        let kept = has_backup.then(|| {
+            format!(" A final backup is kept for a week: add `{service}` again, and run `pm service restore {} {service}`.", typed_application(&application))
+        });
+        format!("Deleting `{service}` of `{name}`.{}", kept.unwrap_or_default())
+    })
+}
+
+/// True for a service that is backed up before it is deleted.
+pub(crate) fn has_final_backup(service: &ServiceView) -> bool {
+    let kind = service.kind.as_ref().map(PluginName::as_str);
+    let has_data = kind.is_some_and(|kind| kind == FILESYSTEM || database(kind).is_some());
+    has_data && service.of.is_none() && service.missing.is_none()
 }
 
 pub(super) async fn rotate(

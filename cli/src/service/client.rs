@@ -9,10 +9,12 @@ mod export;
 mod failure;
 mod import;
 mod input;
+mod test;
 
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use common::api::backups::TestDepth;
 use common::id::ServiceName;
 use common::manifest::service::KINDS;
 use serde_json::{Map, Value};
@@ -45,6 +47,10 @@ pub(crate) enum ClientTask {
     Backup,
     /// Replace all data with that from standard input.
     Restore,
+    /// Keep the files from standard input next to the live ones.
+    Load,
+    /// Restore the data from standard input into an empty place, and print what it contains.
+    Test,
     /// Put kept data in place, and keep what it replaces.
     Swap,
     /// Delete kept data.
@@ -68,9 +74,12 @@ pub(crate) struct DataBeside {
     /// The number under which the replaced data is kept.
     #[arg(long, value_name = "NUMBER")]
     keep: Option<u64>,
-    /// The number of the kept data to put in place, or to delete.
+    /// The number of the kept data to open, to put in place, or to delete.
     #[arg(long, value_name = "NUMBER")]
     with: Option<u64>,
+    /// Leave out the rows in a test.
+    #[arg(long)]
+    schema: bool,
 }
 
 /// A service that has data.
@@ -92,7 +101,13 @@ pub(crate) fn run(arguments: &ClientArguments) -> Result<(), CommandError> {
         return directory::run_all(task, &directories()?);
     }
     match (find(task, service.as_ref())?, beside.database.clone()) {
-        (Service::Database(database), None) => database.run(task),
+        (Service::Database(database), None) => match beside.with {
+            Some(order) => database.copy(order).run(task),
+            None => database.run(task),
+        },
+        (Service::Database(database), Some(name)) if beside.schema => {
+            test::restore(&database.other(name), TestDepth::Schema)
+        }
         (Service::Database(database), Some(name)) => database.other(name).run(task),
         (Service::Directory(_) | Service::Bucket, Some(_)) => {
             Err(failed("`--database` is for databases only"))

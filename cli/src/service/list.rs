@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use agent::now;
 use common::api::applications::ServiceView;
 use common::api::services::{OrderView, SIZES};
 use common::api::{ApplicationView, NoQuery};
@@ -146,11 +147,15 @@ fn in_words(application: &ApplicationView, shown: &Shown) -> String {
     if let Some(size) = size {
         lines.push(format!("size     {}", bytes(*size)));
     }
-    if let Some(plan) = service.plan {
-        lines.push(format!(
+    lines.push(match service.plan {
+        Some(plan) => format!(
             "backups  every {} h, the last {} are kept",
             plan.hours, plan.keep
-        ));
+        ),
+        None => "backups  not scheduled".to_owned(),
+    });
+    for test in &service.tests {
+        lines.push(format!("tested   {}", test.in_words(now())));
     }
     let ended = service.ended.as_ref();
     if let Some(failure) = ended.and_then(|ended| Some((ended.at, ended.failure.as_ref()?))) {
@@ -158,28 +163,24 @@ fn in_words(application: &ApplicationView, shown: &Shown) -> String {
     }
     if service.backups.is_empty() {
         lines.push(format!(
-            "There are no backups; `pm service backup {} {}` makes one.",
+            "There are no backups yet; `pm service backup {} {}` makes one.",
             typed_application(application),
             service.name
         ));
         return lines.join("\n");
     }
     let rows = service.backups.iter().map(|backup| {
-        let by = match (&backup.by, backup.expires) {
-            (_, Some(expires)) => format!("replaced; deleted {}", until(expires)),
-            (Some(by), None) => by.clone(),
-            (None, None) => "the plan".to_owned(),
-        };
         vec![
             backup.number.to_string(),
             ago(backup.at),
             bytes(backup.size),
-            by,
+            backup.origin(),
+            backup.expires.map(until).unwrap_or_default(),
         ]
     });
     format!(
         "{}\n{}",
         lines.join("\n"),
-        table(&["BACKUP", "MADE", "SIZE", "BY"], rows)
+        table(&["BACKUP", "MADE", "SIZE", "ORIGIN", "EXPIRES"], rows)
     )
 }

@@ -55,7 +55,7 @@ pub(super) async fn run(
         .change(&MOVE, names, &body, Some(&key))
         .await;
     let accepted = accepted.map_err(connection.failed(doing.clone()))?;
-    follow(connection, target, name, accepted, &doing).await?;
+    follow(connection, (application.id, name), accepted, &doing).await?;
     connection.output.result(&json!({ "node": to }), |_| {
         format!("Moved `{name}` to node {to}.")
     })

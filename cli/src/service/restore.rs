@@ -1,14 +1,19 @@
 //! `pm service restore`: replaces a service's data with a backup, and keeps the old data for a week.
+//!
+//! This file chooses the backup and where it goes. See `copy` for `--into` and `--swap`, `upload` for `--file`, and
+//! `empty` for `--empty`.
+
+use std::path::PathBuf;
 
 use clap::Args;
 use common::api::applications::{ApplicationView, RESTART, ServiceView};
 use common::api::services::{BackupView, Origin, RESTORE, RestoreRequest};
-use common::id::ApplicationName;
+use common::id::ServiceName;
 use common::manifest::service::FILESYSTEM;
 use serde_json::json;
 
-use super::backup::follow;
-use super::{ServiceTarget, find};
+use super::backup::{follow, wait_for_backup};
+use super::{ServiceTarget, choose, copy, find, upload};
 use crate::confirm;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
@@ -17,112 +22,156 @@ use crate::suggestion::{typed_application, without_asking};
 
 /// Arguments of `pm service restore`.
 #[derive(Debug, Args)]
+#[command(after_long_help = "\
+  pm service restore shop --backup 3               replaces the data with backup 3
+  pm service restore shop --backup 3 --into check  restores it as the copy `check` next to the live data
+  pm service shell shop check                      opens that copy
+  pm service restore shop --swap check             makes it live
+  pm service restore shop --file 3.gz              replaces the data with a downloaded backup")]
 pub(crate) struct RestoreArguments {
     #[command(flatten)]
     pub(super) target: ServiceTarget,
     /// The number of the backup, as in `pm service show` [default: the latest].
     #[arg(long, value_name = "NUMBER")]
     backup: Option<u64>,
-    /// Restore into the service of the same name of another application, to inspect or copy the data.
-    #[arg(long, value_name = "APPLICATION")]
-    into: Option<ApplicationName>,
+    /// Restore a file that `pm service backup --download` or `pm service export` has written.
+    #[arg(long, value_name = "FILE", conflicts_with = "backup")]
+    file: Option<PathBuf>,
+    /// Restore as a copy with this name next to the live data; or, if this names an application, into that one.
+    #[arg(long, value_name = "NAME")]
+    into: Option<ServiceName>,
+    /// Replace the live data with a copy; its name may be omitted if there is only one.
+    #[arg(long, value_name = "COPY", num_args = 0..=1, conflicts_with_all = ["backup", "file"])]
+    swap: Option<Option<ServiceName>>,
     /// Start without data, if the data was lost with its machine.
-    #[arg(long, conflicts_with_all = ["backup", "into"])]
+    #[arg(long, conflicts_with_all = ["backup", "file", "into", "swap"])]
     pub(super) empty: bool,
     /// Skip the confirmation prompt.
     #[arg(long)]
     pub(super) yes: bool,
 }
 
+/// A service with its application.
+pub(super) type Service = (ApplicationView, ServiceView);
+
 pub(super) async fn run(
     connection: &Connection,
     arguments: &RestoreArguments,
 ) -> Result<(), CommandError> {
     let doing = format!("restore a service of `{}`", arguments.target.application);
-    let (source, of) = find(connection, &arguments.target, &doing).await?;
-    let wanted = arguments.backup;
-    let mut backups = of.backups.iter();
-    let backup = backups.find(|backup| wanted.is_none_or(|wanted| backup.number == wanted));
-    let Some(backup) = backup else {
-        let why = "there is no such backup";
-        let next = format!(
-            "`pm service show {} {}` lists them",
-            typed_application(&source),
-            of.name
-        );
-        return Err(CommandError::new(code::FAILED, doing, why).next(next));
+    let (source, backup) = choose_backup(connection, arguments, &doing).await?;
+    let into = arguments.into.as_ref().filter(|_| arguments.swap.is_none());
+    let target = match into {
+        None => source.clone(),
+        Some(name) => match connection.application_if_any(name.as_str()).await? {
+            Some(application) => choose(application, Some(&source.1.name), &doing)?,
+            None => return copy::make(connection, &source, backup.number, name).await,
+        },
     };
-    let target = ServiceTarget {
-        application: arguments
-            .into
-            .clone()
-            .unwrap_or_else(|| arguments.target.application.clone()),
-        service: Some(of.name.clone()),
-    };
-    let (application, service) = find(connection, &target, &doing).await?;
     if !arguments.yes {
-        let (name, application) = (&service.name, &application.name);
+        let (name, application) = (&target.1.name, &target.0.name);
         let happens = format!(
-            "Backup {} of `{}`, made {}, will replace the current data of `{name}` of `{application}`.",
+            "Backup {} of `{}` ({}, {}) will replace the current data of `{name}` of `{application}`.",
             backup.number,
-            source.name,
+            source.0.name,
+            backup.origin(),
             ago(backup.at)
         );
-        let into = arguments
-            .into
-            .as_ref()
-            .map(|into| format!(" --into {into}"));
+        let into = into.map(|into| format!(" --into {into}"));
         let command = format!(
             "service restore {} {name} --backup {}{}",
-            source.name,
+            source.0.name,
             backup.number,
             into.unwrap_or_default()
         );
-        let sure = without_asking(&command, &source.workspace);
+        let sure = without_asking(&command, &source.0.workspace);
         confirm::ask(&happens, name.as_str(), &doing, &sure)?;
     }
+    let restored = match &backup.copy {
+        Some(copy) => format!("Swapped the copy `{}`", copy.name),
+        None => format!("Restored backup {}", backup.number),
+    };
+    replace(connection, &target, (&source, backup.number), &restored).await
+}
+
+/// The service, and the backup that the arguments name.
+async fn choose_backup(
+    connection: &Connection,
+    arguments: &RestoreArguments,
+    doing: &str,
+) -> Result<(Service, BackupView), CommandError> {
+    let target = &arguments.target;
+    if let Some(name) = &arguments.swap {
+        let name = name.as_ref().or(arguments.into.as_ref());
+        return copy::find(connection, target, name, doing).await;
+    }
+    let mut service = find(connection, target, doing).await?;
+    let mut wanted = arguments.backup;
+    if let Some(file) = &arguments.file {
+        wanted = Some(upload::upload(connection, &service, file).await?);
+        service = find(connection, target, doing).await?;
+    }
+    let mut backups = service.1.backups.iter();
+    match backups
+        .find(|backup| wanted.is_none_or(|wanted| backup.number == wanted))
+        .cloned()
+    {
+        Some(backup) => Ok((service, backup)),
+        None => {
+            let (typed, name) = (typed_application(&service.0), &service.1.name);
+            let next = format!("`pm service show {typed} {name}` lists them");
+            Err(CommandError::new(code::FAILED, doing, "there is no such backup").next(next))
+        }
+    }
+}
+
+/// Replaces the data of a service with a backup, which may be that of another one. `done` begins the message.
+pub(super) async fn replace(
+    connection: &Connection,
+    (application, service): &Service,
+    ((source, of), backup): (&Service, u64),
+    done: &str,
+) -> Result<(), CommandError> {
+    let name = &service.name;
+    let doing = format!("restore a service of `{}`", application.name);
     let origin = Origin {
         application: source.id,
         service: of.name.clone(),
     };
-    let body = RestoreRequest {
-        backup: Some(backup.number),
-        of: (source.id != application.id).then_some(origin),
-        empty: false,
+    let request = RestoreRequest {
+        backup: Some(backup),
+        of: (source.id != application.id || of.name != *name).then_some(origin),
+        ..RestoreRequest::default()
     };
-    let (names, key) = ((application.id, service.name.clone()), idempotency_key()?);
-    let accepted = connection.client.change(&RESTORE, names, &body, Some(&key));
-    let accepted = accepted.await.map_err(connection.failed(doing.clone()))?;
-    let before = replaced(&service);
-    let service = follow(connection, &target, &service.name, accepted, &doing).await?;
-    if service.is_used && service.plugin.as_str() == FILESYSTEM {
-        restart(connection, &application).await?;
+    let after = order(connection, (application, name), &request, &doing).await?;
+    if after.is_used && after.kind.as_ref().unwrap_or(&after.plugin).as_str() == FILESYSTEM {
+        restart(connection, application).await?;
     }
-    let replaced = replaced(&service).filter(|replaced| Some(*replaced) != before);
-    let result = json!({ "backup": backup.number, "replaced": replaced });
+    let replaced = replaced(&after).filter(|number| Some(*number) != replaced(service));
+    let result = json!({ "backup": backup, "replaced": replaced });
     connection.output.result(&result, |_| {
-        in_words(&application, &service, backup.number, replaced)
+        let typed = typed_application(application);
+        let undo = replaced.map(|number| {
+            format!(" The replaced data is kept for a week: `pm service restore {typed} {name} --backup {number}` restores it.")
+        });
+        format!("{done} into `{name}` of `{}`.{}", application.name, undo.unwrap_or_default())
     })
 }
 
-/// What was restored, and how to undo it.
-fn in_words(
-    application: &ApplicationView,
-    service: &ServiceView,
-    backup: u64,
-    replaced: Option<u64>,
-) -> String {
-    let (name, typed) = (&service.name, typed_application(application));
-    let restored = format!(
-        "Restored backup {backup} into `{name}` of `{}`.",
-        application.name
-    );
-    let Some(replaced) = replaced else {
-        return restored;
-    };
-    format!(
-        "{restored} The replaced data is kept for a week: `pm service restore {typed} {name} --backup {replaced}` restores it."
-    )
+/// Orders a restore, and returns the service when that is done.
+pub(super) async fn order(
+    connection: &Connection,
+    (application, service): (&ApplicationView, &ServiceName),
+    request: &RestoreRequest,
+    doing: &str,
+) -> Result<ServiceView, CommandError> {
+    wait_for_backup(connection, (application.id, service), doing).await?;
+    let (names, key) = ((application.id, service.clone()), idempotency_key()?);
+    let accepted = connection
+        .client
+        .change(&RESTORE, names, request, Some(&key));
+    let accepted = accepted.await.map_err(connection.failed(doing))?;
+    follow(connection, (application.id, service), accepted, doing).await
 }
 
 /// Restarts an application, because processes with an old file open would keep writing to that.
@@ -144,10 +193,9 @@ async fn restart(
 
 /// The number of the most recently replaced data.
 fn replaced(service: &ServiceView) -> Option<u64> {
-    let replaced = |backup: &&BackupView| backup.expires.is_some();
-    service
+    let replaced = service
         .backups
         .iter()
-        .find(replaced)
-        .map(|backup| backup.number)
+        .find(|backup| backup.is_replaced_data());
+    replaced.map(|backup| backup.number)
 }

@@ -8,7 +8,9 @@ use std::io::{self, BufRead as _, Read as _, Write as _};
 use std::pin::pin;
 
 use bytes::Bytes;
+use clap::Args;
 use common::api::applications::{ApplicationView, ServiceView};
+use common::api::backups::BackupOccasion;
 use common::api::imports;
 use common::api::services::{EXPORT, IMPORT};
 use common::id::{ApplicationId, ServiceName};
@@ -19,10 +21,12 @@ use futures_util::{Stream, StreamExt as _, stream};
 use pacemaker_client::Input;
 use tokio::sync::mpsc;
 
+use super::backup::make_temporary;
 use super::client::ClientTask;
 use super::{ServiceTarget, enter, enter_with};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
+use crate::suggestion::typed_application;
 
 /// The first bytes of gzip files.
 const GZIP: &[u8] = &[0x1f, 0x8b];
@@ -42,6 +46,38 @@ const DUMPS: [&str; 7] = [
     "/*!40",
     "SET @paasmaker_mode = ",
 ];
+
+/// Arguments of `pm service import`.
+#[derive(Debug, Args)]
+pub(crate) struct ImportArguments {
+    #[command(flatten)]
+    pub(super) target: ServiceTarget,
+    /// Do not make a backup first.
+    #[arg(long)]
+    pub(super) no_backup: bool,
+}
+
+/// Backs up the service that an import is about to change. A failure is only a warning, because scripts that import
+/// must keep working where backups do not, and an import may be what repairs the database.
+pub(super) async fn back_up_first(
+    connection: &Connection,
+    target: &ServiceTarget,
+) -> Result<(), CommandError> {
+    let application = connection.application(&target.application).await?;
+    let Some((service, _)) = meant(&application, target) else {
+        return Ok(());
+    };
+    let (name, typed) = (&service.name, typed_application(&application));
+    let made = make_temporary(connection, (application.id, name), BackupOccasion::Import).await;
+    connection.progress.clear();
+    connection.progress.line(&match made {
+        Ok(number) => format!(
+            "Made a backup first, which is kept for a week: `pm service restore {typed} {name} --backup {number}` undoes this import."
+        ),
+        Err(error) => format!("warning: could not make a backup before the import: {}", error.why),
+    });
+    Ok(())
+}
 
 /// Writes a service's data to standard output.
 pub(super) async fn export(
@@ -111,7 +147,7 @@ pub(super) async fn import(
     };
     let doing = format!("import into `{}` of `{}`", service.name, application.name);
     let names = (application.id, service.name.clone());
-    let input = Some(standard_input());
+    let input = Some(stream_of(io::stdin()));
     let imported = connection.client.stream(&IMPORT, names, input).await;
     imported.map(|_| done()).map_err(connection.failed(doing))
 }
@@ -170,11 +206,11 @@ fn is_dump(beginning: &[u8]) -> bool {
         && place("\nINSERT INTO ") >= place("\nCREATE TABLE ")
 }
 
-fn standard_input() -> Input {
+/// The content of a file or of standard input, as the body of a request.
+pub(super) fn stream_of(mut input: impl io::Read + Send + 'static) -> Input {
     let (sender, pieces) = mpsc::channel(PIECES_WAITING);
     // Not a thread of the runtime, which would wait for more input at the end.
     std::thread::spawn(move || {
-        let mut input = io::stdin();
         loop {
             let mut piece = vec![0; PIECE_BYTES];
             let piece = match input.read(&mut piece) {

@@ -6,6 +6,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::backups::TestRestore;
 use super::services::{BackupPlan, BackupView, EndedOrder, FailingBackup, OrderView};
 use super::{Endpoint, FailingCron, Json, NoQuery};
 use crate::assignment::Usage;
@@ -51,10 +52,20 @@ pub const VIEW: Endpoint<ApplicationId, NoQuery, (), Json<ApplicationView>> = En
 pub const DELETE: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoint::delete(
     "/v1/applications/{application}",
     "delete the application",
-    "Delete an application with all its versions",
+    "Delete an application with all its versions, after a final backup of its services, which is kept for a week",
 )
 .answers(202)
 .role(UserRole::Operator);
+
+/// The same without a final backup.
+pub const DELETE_WITHOUT_BACKUP: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> =
+    Endpoint::post(
+        "/v1/applications/{application}/delete-without-backup",
+        "delete the application without a backup",
+        "Delete an application without making a final backup; the last backup of each service is kept for a week",
+    )
+    .answers(202)
+    .role(UserRole::Operator);
 
 /// Roll back to the previous version.
 pub const ROLLBACK: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoint::post(
@@ -261,6 +272,9 @@ pub struct ServiceView {
     /// The result of the last operation on its data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<EndedOrder>,
+    /// The last test restore, and before it the last full one that succeeded, if that is another.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tests: Vec<TestRestore>,
 }
 
 /// A version.

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::backups::BackupOccasion;
 use super::{Endpoint, JobStarted, Json, NoQuery, Octets};
 use crate::id::{ApplicationId, ApplicationName, NodeId, PluginName, ServiceName, WorkspaceStub};
 use crate::rights::UserRole;
@@ -149,10 +150,21 @@ pub const DETACH: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<JobSt
 pub const REMOVE: Endpoint<(ApplicationId, ServiceName), NoQuery, (), ()> = Endpoint::delete(
     "/v1/applications/{application}/services/{service}",
     "delete the service",
-    "Delete a service's data and backups; refused while the application uses it",
+    "Delete a service's data after a final backup, which is kept for a week; refused while the application uses it",
 )
 .answers(204)
+.waits()
 .role(UserRole::Developer);
+
+/// The same without a final backup.
+pub const REMOVE_WITHOUT_BACKUP: Endpoint<(ApplicationId, ServiceName), NoQuery, (), ()> =
+    Endpoint::post(
+        "/v1/applications/{application}/services/{service}/delete-without-backup",
+        "delete the service without a backup",
+        "Delete a service's data without making a final backup; its last backup is kept for a week",
+    )
+    .answers(204)
+    .role(UserRole::Developer);
 
 /// How much data a service has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -250,9 +262,49 @@ pub struct BackupView {
     /// The user or token that requested it; omitted for scheduled backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
-    /// When it will be deleted. Only set for data that a restore or an import replaced.
+    /// When it will be deleted. Only set for replaced data, copies, and backups with an `occasion`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<Timestamp>,
+    /// Why it was made, if it is only kept for a week.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub occasion: Option<BackupOccasion>,
+    /// Its name, if it is a restored copy next to the live data. Restoring it makes it live.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy: Option<CopyView>,
+}
+
+/// A backup that was restored next to the live data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CopyView {
+    /// The name that the user gave it.
+    pub name: ServiceName,
+    /// The number under which the service's client finds it.
+    pub order: u64,
+}
+
+impl BackupView {
+    /// True for data that a restore or an import replaced.
+    #[must_use]
+    pub fn is_replaced_data(&self) -> bool {
+        self.expires.is_some() && self.occasion.is_none() && self.copy.is_none()
+    }
+
+    /// Where it comes from: `scheduled`, `by laura`, `before an import`.
+    #[must_use]
+    pub fn origin(&self) -> String {
+        if let Some(copy) = &self.copy {
+            return format!("the copy `{}`", copy.name);
+        }
+        match (self.occasion, self.expires, &self.by) {
+            (Some(BackupOccasion::Import), ..) => "before an import".to_owned(),
+            (Some(BackupOccasion::Deletion), ..) => "before a deletion".to_owned(),
+            (Some(BackupOccasion::Clone), ..) => "for a clone".to_owned(),
+            (Some(BackupOccasion::Upload), ..) => "uploaded".to_owned(),
+            (None, Some(_), _) => "replaced data".to_owned(),
+            (None, None, Some(by)) => format!("by {by}"),
+            (None, None, None) => "scheduled".to_owned(),
+        }
+    }
 }
 
 /// A backup schedule.
@@ -343,6 +395,9 @@ pub struct RestoreRequest {
     /// The service that the backup belongs to; omitted if it is the one to restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub of: Option<Origin>,
+    /// Restore it as a copy with this name next to the live data, which stays as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy: Option<ServiceName>,
     /// `true`: start without data instead. Allowed only if the data is `missing`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub empty: bool,

@@ -98,10 +98,18 @@ pub struct ClientPrograms {
     pub shell: &'static [&'static str],
     /// Executes a query and prints one row per line; the last word is the option for the query.
     pub query: &'static [&'static str],
+    /// A query for the quoted names of all tables that the application may read.
+    pub tables: &'static str,
     /// Writes a dump. Empty if there is no such program.
     pub export: &'static [&'static str],
     /// Executes a dump.
     pub import: &'static [&'static str],
+}
+
+/// The name of the database next to `live` into which the order with this number loads data.
+#[must_use]
+pub fn loaded_database(live: &str, order: u64) -> String {
+    format!("{live}_new_{order}")
 }
 
 /// A managed server: the platform runs it for one service of one application.

@@ -1,5 +1,6 @@
 //! Databases of applications, on servers that an administrator offers and on those of the cluster.
 
+pub(crate) mod backups;
 mod bucket;
 mod dumps;
 mod dying;

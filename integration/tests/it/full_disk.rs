@@ -11,7 +11,10 @@ use common::id::WorkspaceStub;
 use integration::{DevProcess, TestApp, eventually};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::signal::Signal;
+use serde_json::Value;
 
+use crate::databases::backups::tested;
+use crate::databases::{POSTGRES, application, servers};
 use crate::support::{body, deploy};
 
 /// A log, and more than the reserve below which a pacemaker takes nothing in.
@@ -22,6 +25,8 @@ const DISK_OF_ALL: &str = "size=120m";
 const LARGE_BYTES: usize = 50_000_000;
 /// Leaves less than that reserve, and more than what is under way needs.
 const MOST_BYTES: usize = 48 << 20;
+/// Everything of a `pm dev` with a managed PostgreSQL.
+const DISK_WITH_DATABASE: &str = "size=400m";
 /// What is acknowledged before the disk is full.
 const ACKNOWLEDGED: usize = 20;
 
@@ -212,6 +217,70 @@ async fn a_package_that_does_not_fit_beside_itself_leaves_room_for_changes() -> 
         client.create_workspace(&refused, "key").await.ok()
     })
     .await?;
+    dev.end_by(Signal::SIGINT).await?;
+    drop(disk);
+    dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn restores_copies_and_deletions_on_a_full_disk_change_no_data() -> Result<()> {
+    if !servers::has_postgres()? {
+        return Ok(());
+    }
+    let mut dev = DevProcess::start().await?;
+    dev.end_by(Signal::SIGTERM).await?;
+    let Some(disk) = SmallDisk::replace(&dev.data(), DISK_WITH_DATABASE)? else {
+        dev.passed();
+        return Ok(());
+    };
+    dev.spawn()?;
+    dev.ready().await?;
+    deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
+    let sql = async |statement: &str| {
+        let psql = r#"psql "$DATABASE_URL" -qAtc "$0""#;
+        let output = dev
+            .pm(&["run", "shop", "--", "sh", "-c", psql, statement])
+            .await?;
+        anyhow::Ok(output.success()?.stdout)
+    };
+    sql("CREATE TABLE notes AS SELECT md5(a::text) FROM generate_series(1, 500000) a").await?;
+    dev.pm(&["service", "backup", "shop"]).await?.success()?;
+    tested(&dev, "shop", 1).await?;
+    sql("INSERT INTO notes VALUES ('newer')").await?;
+
+    // Changes of the cluster are still possible, but the data does not fit twice.
+    let free = nix::sys::statvfs::statvfs(&dev.data())?;
+    let free = usize::try_from(free.blocks_available() * free.fragment_size())?;
+    std::fs::write(disk.ballast(), vec![0; free - (42 << 20)])?;
+    eventually("the node reports its free space", || async {
+        let nodes: Value = dev
+            .pm(&["node", "show", "1", "--format", "json"])
+            .await
+            .ok()?
+            .json()
+            .ok()?;
+        (nodes["load"]["disk_available"].as_u64()? < 50 << 20).then_some(())
+    })
+    .await?;
+    for (command, why) in [
+        ("service restore shop --yes", "MB of disk space free"),
+        ("service restore shop --into check", "MB of disk space free"),
+        ("delete shop --yes", "could not make a final backup"),
+    ] {
+        let said = dev
+            .pm(&command.split(' ').collect::<Vec<_>>())
+            .await?
+            .failure()?
+            .stderr;
+        ensure!(said.contains(why), "{command}: {said}");
+    }
+
+    std::fs::remove_file(disk.ballast())?;
+    ensure!(sql("SELECT count(*) FROM notes").await? == "500001\n");
+    dev.pm(&["delete", "shop", "--yes", "--no-backup"])
+        .await?
+        .success()?;
     dev.end_by(Signal::SIGINT).await?;
     drop(disk);
     dev.passed();

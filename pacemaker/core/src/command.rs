@@ -41,7 +41,7 @@ macro_rules! commands {
 
 commands! {
     act { Act }
-    applications::delete { DeleteApplication }
+    applications::delete { DeleteApplication, DeleteWithoutBackup }
     applications::deploy { Deploy }
     applications::domains { AddDomain, RemoveDomain }
     applications::lost { StartEmpty }
@@ -78,12 +78,16 @@ commands! {
     services::backups { OrderBackup, NoteBackup }
     services::buckets { KeepBackups, NoteRemovedObjects }
     services::cleanup { DeleteService, #[serde(rename = "NoteChore")] RecordCleanup }
+    services::copies { CopyBackup }
+    services::final_backups { ExpireFinalBackups }
     services::moves { MoveFiles }
     services::offers { ChangeOffer }
     services::renewal { RenewServices }
     services::replaced { DeleteBackup }
     services::servers { MakeServer, RemoveServer }
+    services::test_restores { NoteTestRestore }
     services::transfer { NoteTransfer }
+    services::uploads { AddUpload }
 }
 
 impl Command {

@@ -61,6 +61,13 @@ pub const JOBS_MAX: usize = 10_000;
 pub const BACKUPS_KEPT: u32 = 7;
 /// Backups of a service that a schedule may keep.
 pub const BACKUPS_MAX: u32 = 100;
+/// Backups of a service that are kept for each occasion, such as imports. A script that imports every minute must not
+/// fill a disk.
+pub const BACKUPS_PER_OCCASION_MAX: usize = 3;
+/// Restored copies next to the data of a service. Each takes as much disk space as the live data.
+pub const COPIES_MAX: usize = 5;
+/// Backups of deleted services that the cluster keeps: more than a company deletes in a week.
+pub const FINAL_BACKUPS_MAX: usize = 1_000;
 /// How long data is kept after a restore or an import has replaced it. People notice a wrong restore within days, and
 /// the data takes as much disk space as before.
 pub const REPLACED_DATA_KEPT: Span = Span::seconds(7 * 24 * 60 * 60);

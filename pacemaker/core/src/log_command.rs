@@ -38,6 +38,8 @@ impl Feature {
         "users with roles, limits of workspaces, settings, repositories, offers, and certificates",
     );
     pub(crate) const REPLACED_DATA: Self = Self::third("keeping the replaced data after a restore");
+    pub(crate) const TEMPORARY_BACKUPS: Self =
+        Self::third("test restores, copies, and backups that are kept for a week");
     pub(crate) const LOST_DATA: Self =
         Self::third("removing a machine that has the only copy of some data");
     pub(crate) const OBJECTS: Self = Self::third("recording the objects of a bucket");

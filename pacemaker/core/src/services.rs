@@ -13,13 +13,18 @@ pub(crate) mod backup_plans;
 pub(crate) mod backups;
 pub(crate) mod buckets;
 pub(crate) mod cleanup;
+pub(crate) mod copies;
 mod failing;
+pub(crate) mod final_backups;
 pub(crate) mod moves;
+mod nightly;
 pub(crate) mod offers;
 pub(crate) mod renewal;
 pub(crate) mod replaced;
 pub(crate) mod servers;
+pub(crate) mod test_restores;
 pub(crate) mod transfer;
+pub(crate) mod uploads;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,7 +49,9 @@ use crate::transition::Transition;
 pub use self::backups::{BackupTask, DueBackup};
 pub use self::cleanup::{CleanupKind, ServiceCleanup};
 pub use self::moves::Arrival;
+pub use self::nightly::{NO_ROOM, NightlyUsage};
 pub use self::servers::{Source, Standing};
+pub use self::test_restores::DueTest;
 
 /// The work of providers for a job that waits for it.
 #[derive(Clone, Debug, PartialEq)]
@@ -100,6 +107,7 @@ impl LogCommand for RecordServices {
             )));
         };
         if kind == JobKind::Delete {
+            change.keep_final_backups(target.application, |_| true);
             if let Some(application) = change.application(target.application) {
                 application.services.clear();
             }
@@ -206,6 +214,7 @@ impl Transition<'_> {
             application.services.retain(|known| !is_same(known));
             application.services.push(service);
         }
+        self.inherit_final_backups(target.application);
     }
 }
 

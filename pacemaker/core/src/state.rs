@@ -22,7 +22,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::records::applications::{Application, PackageRecord};
-use crate::records::backups::Buckets;
+use crate::records::backups::{Buckets, FinalBackup};
 use crate::records::certificates::Certificates;
 use crate::records::cluster::{Cluster, ClusterSettings, Counters, TokenRole};
 use crate::records::crons::{CronIndex, CronRun, Shortages};
@@ -130,6 +130,9 @@ pub struct State {
     /// Where backups are kept.
     #[serde(default, skip_serializing_if = "Buckets::are_none")]
     pub(crate) buckets: Buckets,
+    /// The backups of deleted services, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) final_backups: Vec<FinalBackup>,
     /// The certificates of hostnames.
     #[serde(default, skip_serializing_if = "Certificates::are_none")]
     pub(crate) certificates: Certificates,

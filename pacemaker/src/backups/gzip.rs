@@ -1,7 +1,7 @@
 //! Compresses backups, and finds their unpacked size without unpacking them: the last four bytes of a gzip file have the
 //! size modulo 4 GB.
 
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -11,6 +11,9 @@ use flate2::write::GzEncoder;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::services::Content;
+
+/// The first bytes of gzip files.
+const MAGIC: &[u8] = &[0x1f, 0x8b];
 
 /// Compresses a stream.
 pub(super) fn packed(content: Content) -> Content {
@@ -29,6 +32,25 @@ pub(super) fn packed(content: Content) -> Content {
         Ok(Some((Bytes::from(packer.finish()?), None)))
     });
     packed.boxed()
+}
+
+/// Compresses a stream, unless it already is compressed.
+pub(super) async fn packed_once(mut content: Content) -> io::Result<Content> {
+    let mut beginning = Vec::new();
+    while beginning.len() < MAGIC.len()
+        && let Some(piece) = content.try_next().await?
+    {
+        beginning.extend_from_slice(&piece);
+    }
+    if beginning.is_empty() {
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidInput,
+            "the file is empty",
+        ));
+    }
+    let is_packed = beginning.starts_with(MAGIC);
+    let content = stream::iter([Ok(beginning.into())]).chain(content).boxed();
+    Ok(if is_packed { content } else { packed(content) })
 }
 
 /// The last four bytes of a stream.

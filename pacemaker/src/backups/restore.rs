@@ -3,13 +3,17 @@
 //! ```text
 //! load ─► swap ─► NoteBackup: the replaced data is one more backup ─ a week ─► DeleteBackup ─► `Discards`
 //! ```
+//! A copy stops after the first step, and a test (`test_restore`) deletes what it has loaded.
+//!
 //! Each step can be repeated, so that the next leader can take over. Databases are swapped by their provider
 //! (`services::Transfer`), directories by the client inside the application.
 
 use std::io;
 
-use common::assignment::{DISK_KEPT_BYTES, PackageReference};
+use common::api::backups::BackupOccasion;
+use common::assignment::{DISK_KEPT_BYTES, Load, PackageReference};
 use common::digest::Digest;
+use common::id::{ApplicationId, ServiceName};
 use common::protocol::ProtocolVersion;
 use futures_util::{StreamExt as _, stream};
 use pacemaker_core::State;
@@ -24,7 +28,7 @@ const MEGABYTE: u64 = 1 << 20;
 
 /// The resource that a restore needs on a machine.
 #[derive(Clone, Copy)]
-enum Room {
+pub(super) enum Room {
     Disk,
     Memory,
 }
@@ -32,18 +36,28 @@ enum Room {
 impl BackupKeeper {
     /// Makes a backup or an import live. Returns where the replaced data is kept, if there was any.
     pub(super) async fn restore(&self, (due, tried): Attempt<'_>) -> io::Result<Option<Stored>> {
-        let (keep, backup) = (due.order.order, due.order.restore.as_ref());
+        let (mut keep, backup) = (due.order.order, due.order.restore.as_ref());
         let transfer = Transfer::of(due.application, &due.service, &self.one_offs.means())?;
         let keeps_replaced = self.one_offs.replica.read(State::protocol) >= ProtocolVersion::THIRD;
         if let Some(backup) = backup.filter(|_| !keeps_replaced && transfer.has_client()) {
             self.feed((due, tried), &["restore"], backup).await?;
             return Ok(None);
         }
+        if let Some(backup) = backup.filter(|_| due.order.copy.is_some()) {
+            self.load((due, tried), &transfer, backup).await?;
+            let size = backup.restored_size.unwrap_or(backup.content.size);
+            return Ok(Some(beside(size, keep, false)));
+        }
         if let Some(backup) = backup.filter(|_| transfer.is_directory()) {
             return self.restore_directory((due, tried), backup).await;
         }
         let (from, is_part) = match (backup, due.order.import) {
             (Some(backup), _) => match backup.place {
+                BackupLocation::Beside { order, .. } if backup.copy.is_some() => {
+                    // This continues the restore that made the copy. If it fails, the next attempt finds what it left.
+                    keep = order;
+                    (DataBeside::Loaded(order), false)
+                }
                 BackupLocation::Beside { order, is_part } => (DataBeside::Kept(order), is_part),
                 BackupLocation::Pacemakers | BackupLocation::Bucket { .. } => {
                     self.load((due, tried), &transfer, backup).await?;
@@ -77,7 +91,7 @@ impl BackupKeeper {
     }
 
     /// Loads a backup next to the live data, unless an earlier attempt has done so.
-    async fn load(
+    pub(super) async fn load(
         &self,
         attempt: Attempt<'_>,
         transfer: &Transfer,
@@ -87,7 +101,16 @@ impl BackupKeeper {
         if !transfer.has_client() {
             self.check_room(&attempt, backup, Room::Memory).await?;
             let bytes = self.read(backup).await?;
-            return transfer.import(bytes, Taking::Loaded(number)).await;
+            let taking = match backup.occasion {
+                Some(BackupOccasion::Upload) => Taking::Uploaded(number),
+                _ => Taking::Loaded(number),
+            };
+            return transfer.import(bytes, taking).await;
+        }
+        if transfer.is_directory() {
+            self.check_room(&attempt, backup, Room::Disk).await?;
+            let words = ["load", "--keep", &number.to_string()];
+            return self.feed(attempt, &words, backup).await.map(|_| ());
         }
         let Some(database) = transfer.prepare(number).await? else {
             return Ok(());
@@ -123,7 +146,7 @@ impl BackupKeeper {
 
     /// Refuses a restore if the machine does not have enough room. Later attempts are not checked, because they would
     /// also count what the first one has loaded.
-    async fn check_room(
+    pub(super) async fn check_room(
         &self,
         (due, tried): &Attempt<'_>,
         backup: &Backup,
@@ -132,14 +155,7 @@ impl BackupKeeper {
         if !tried.is_empty() {
             return Ok(());
         }
-        let find = |state: &State| state.node_of_data(due.application, &due.service);
-        let heard = self.leader.sightings_here().await.ok();
-        // Nothing is known about the machines of servers that an administrator offers.
-        let load = self.one_offs.replica.read(find).and_then(|(node, name)| {
-            let heart = heard.as_ref()?.hearts.get(&node)?;
-            Some((heart.report.load, name))
-        });
-        let Some((load, name)) = load.filter(|(load, _)| load.memory_total > 0) else {
+        let Some((load, name)) = self.machine_of(due.application, &due.service).await else {
             return Ok(());
         };
         let (free, what) = match room {
@@ -157,6 +173,20 @@ impl BackupKeeper {
             free / MEGABYTE
         );
         Err(io::Error::new(io::ErrorKind::StorageFull, why))
+    }
+
+    /// The load and the name of the machine that has a service's data. Nothing is known about those of servers that an
+    /// administrator offers.
+    pub(super) async fn machine_of(
+        &self,
+        application: ApplicationId,
+        service: &ServiceName,
+    ) -> Option<(Load, String)> {
+        let heard = self.leader.sightings_here().await.ok()?;
+        let find = |state: &State| state.node_of_data(application, service);
+        let (node, name) = self.one_offs.replica.read(find)?;
+        let load = heard.hearts.get(&node)?.report.load;
+        (load.memory_total > 0).then_some((load, name))
     }
 
     /// Deletes what a failed restore or import has loaded. For directories, the client does so itself.

@@ -7,7 +7,9 @@ use std::time::Duration;
 use common::id::{ApplicationId, ServiceName};
 use futures_util::{StreamExt as _, stream};
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, NoteRemovedObjects, OrderBackup, RecordCleanup};
+use pacemaker_core::command::{
+    Command, ExpireFinalBackups, NoteRemovedObjects, OrderBackup, RecordCleanup,
+};
 use pacemaker_core::services::{BackupTask, CleanupKind, DueBackup};
 
 use super::BackupKeeper;
@@ -98,7 +100,13 @@ impl BackupKeeper {
         for expired in replica.read(|state| state.expired_backups(now)) {
             self.note(Command::DeleteBackup(expired)).await;
         }
-        for (application, service) in replica.read(|state| state.due_backups(now)) {
+        if replica.read(|state| state.has_expired_final_backups(now)) {
+            self.note(Command::ExpireFinalBackups(ExpireFinalBackups {}))
+                .await;
+        }
+        let utc_offset = jiff::Zoned::now().offset().seconds();
+        let due = |state: &State| [state.due_backups(now), state.due_nightly(now, utc_offset)];
+        for (application, service) in replica.read(due).concat() {
             let command = Command::OrderBackup(OrderBackup {
                 application,
                 service,
@@ -136,6 +144,8 @@ impl BackupKeeper {
         let order = due.order.order;
         let transfer = Transfer::of(due.application, &due.service, &self.one_offs.means())?;
         if !transfer.is_directory() {
+            // A copy is data that was loaded and never swapped.
+            transfer.discard(DataBeside::Loaded(order)).await?;
             return transfer.discard(DataBeside::Kept(order)).await;
         }
         let words = ["discard", "--with", &order.to_string()];

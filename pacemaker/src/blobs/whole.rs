@@ -198,6 +198,11 @@ impl Store {
         Ok(store)
     }
 
+    /// The free space on its disk, if the system reports it. Blocks.
+    pub(crate) fn free_bytes(&self) -> Option<u64> {
+        host::free_bytes(&self.inner.directory)
+    }
+
     /// What distinguishes this kind of files.
     pub(super) fn kind(&self) -> &'static StoredFiles {
         self.inner.kind

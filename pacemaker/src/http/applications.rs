@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use common::api::applications::{
-    ACT_ON_VERSION, COPY, DELETE, DEPLOY, LIST, RESTART, ROLLBACK, SCALE, VIEW,
+    ACT_ON_VERSION, COPY, DELETE, DELETE_WITHOUT_BACKUP, DEPLOY, LIST, RESTART, ROLLBACK, SCALE,
+    VIEW,
 };
 use common::api::{
     ApplicationFilter, ApplicationView, JobStarted, NoQuery, ScaleRequest, VersionAction,
@@ -12,8 +13,8 @@ use common::id::{ApplicationId, ApplicationName, VersionNumber};
 use common::rights::UserRole;
 use pacemaker_core::State;
 use pacemaker_core::command::{
-    Command, DeleteApplication, DeregisterVersion, PromoteVersion, Restart, Rollback, Scale,
-    StartVersion, StopVersion,
+    Command, DeleteApplication, DeleteWithoutBackup, DeregisterVersion, PromoteVersion, Restart,
+    Rollback, Scale, StartVersion, StopVersion,
 };
 
 use crate::http::Api;
@@ -34,6 +35,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed(&LIST, list),
         typed(&VIEW, view),
         typed(&DELETE, remove),
+        typed(&DELETE_WITHOUT_BACKUP, remove_without_backup),
         typed(&ROLLBACK, roll_back),
         typed(&RESTART, restart),
         typed(&COPY, deployments::copy),
@@ -148,6 +150,12 @@ async fn remove(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<JobStarte
     let application = call.path;
     let command = Command::DeleteApplication(DeleteApplication { application });
     begin(&api, call.key, command).await
+}
+
+async fn remove_without_backup(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<JobStarted> {
+    let application = call.path;
+    let deletion = DeleteWithoutBackup(DeleteApplication { application });
+    begin(&api, call.key, Command::DeleteWithoutBackup(deletion)).await
 }
 
 async fn roll_back(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<JobStarted> {

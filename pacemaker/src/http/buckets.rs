@@ -16,9 +16,9 @@ use pacemaker_core::command::{AdoptBackup, Command, KeepBackups};
 
 use crate::backups::bucket::{SECRET, SHORT, Store};
 use crate::http::Api;
+use crate::http::backups::last_order;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::http::services::last_order;
 use crate::sealing::Sealer;
 use pacemaker_core::records::backups::{BackupLocation, Bucket, UnknownObject};
 

@@ -7,14 +7,14 @@ use common::api::NoQuery;
 use common::api::imports::{ABANDON, BEGIN, FINISH, ImportBegun};
 use common::id::{ApplicationId, ServiceName};
 use common::protocol::ProtocolVersion;
-use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::services::BackupTask;
 
 use crate::http::Api;
+use crate::http::backups::{not_copied, wait_for_order};
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::http::services::{not_copied, note, order};
+use crate::http::services::{note, order};
 use crate::services::{DataBeside, Transfer};
 
 type Import = (ApplicationId, ServiceName, u64);
@@ -61,32 +61,7 @@ async fn finish(api: Arc<Api>, call: Call<Import>) -> ApiResult<()> {
     while api.replica.read(is_busy) && changes.changed().await.is_ok() {}
     let task = BackupTask::Import(number);
     let accepted = order(&api, call.key, (owner, name.clone()), task).await?;
-    loop {
-        let ended = api.replica.read(|state| {
-            let backups = state.backups_of(owner, &name)?;
-            Some(backups.ended.clone())
-        });
-        let Some(ended) = ended else {
-            let why = io::Error::new(io::ErrorKind::NotFound, "the service was deleted");
-            return Err(not_copied(&service, &why));
-        };
-        if let Some(ended) = ended.filter(|ended| ended.order >= accepted.order) {
-            return match ended.failure {
-                None => Ok(()),
-                Some(why) => Err(not_copied(&service, &io::Error::other(why))),
-            };
-        }
-        if changes.changed().await.is_err() {
-            let why = "This pacemaker is stopping, but the import continues.".to_owned();
-            let status = StatusCode::SERVICE_UNAVAILABLE;
-            return Err(Failure::new(
-                status,
-                "stopping",
-                "The import is not finished yet.",
-                why,
-            ));
-        }
-    }
+    wait_for_order(&api, (owner, &name), accepted.order).await
 }
 
 async fn abandon(api: Arc<Api>, call: Call<Import, NoQuery>) -> ApiResult<()> {

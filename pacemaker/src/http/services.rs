@@ -10,8 +10,8 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use common::api::services::{
     ADD, ATTACH, AttachRequest, BACK_UP, DELETE_BACKUP, DETACH, DOWNLOAD, EXPORT, IMPORT, MOVE,
-    MoveRequest, OrderAccepted, Origin, PLAN, PlanRequest, REMOVE, RESTORE, ROTATE, RestoreRequest,
-    SIZES, ServiceAdded, ServiceRequest, ServiceSize,
+    MoveRequest, OrderAccepted, Origin, PLAN, PlanRequest, REMOVE, REMOVE_WITHOUT_BACKUP, RESTORE,
+    ROTATE, RestoreRequest, SIZES, ServiceAdded, ServiceRequest, ServiceSize,
 };
 use common::api::{JobStarted, NoQuery};
 use common::application::ServiceSpec;
@@ -20,22 +20,21 @@ use common::manifest::service::{ATTACHED, Copies};
 use common::rights::UserRole;
 use common::secret::Hidden;
 use futures_util::TryStreamExt as _;
-use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{
-    AddService, AttachService, Command, DeleteBackup, DeleteService, MoveFiles, NoteTransfer,
-    OrderBackup, Outcome, PlanBackups, RenewServices, StartEmpty,
+    AddService, AttachService, Command, CopyBackup, DeleteBackup, DeleteService, MoveFiles,
+    NoteTransfer, OrderBackup, Outcome, PlanBackups, RenewServices, StartEmpty,
 };
 use pacemaker_core::services::BackupTask;
 
 use crate::backups;
 use crate::http::Api;
 use crate::http::authentication::Caller;
+use crate::http::backups::{last_order, make_final, not_copied, propose_as};
 use crate::http::deployments::{job_started, may_deploy};
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Key, Path};
-use crate::random::random_key;
 use crate::services::{self, Taking, Transfer};
 use pacemaker_core::records::people::Scope;
 use pacemaker_core::records::services::Serves;
@@ -56,6 +55,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed(&ATTACH, attach),
         typed(&DETACH, detach),
         typed(&REMOVE, remove),
+        typed(&REMOVE_WITHOUT_BACKUP, remove_without_backup),
     ]
 }
 
@@ -74,7 +74,12 @@ async fn restore(
     api: Arc<Api>,
     call: Call<(ApplicationId, ServiceName), NoQuery, RestoreRequest>,
 ) -> ApiResult<OrderAccepted> {
-    let RestoreRequest { backup, of, empty } = call.body;
+    let RestoreRequest {
+        backup,
+        of,
+        copy,
+        empty,
+    } = call.body;
     let (application, service) = call.path;
     if empty {
         let command = Command::StartEmpty(StartEmpty {
@@ -83,6 +88,20 @@ async fn restore(
         });
         api.propose(call.key.once(command)).await?;
         return Ok(OrderAccepted { order: 0, at: None });
+    }
+    if let Some(name) = copy {
+        if of.is_some() {
+            let why = "A copy is made next to the service that has the backup: give `copy` or `of`, not both.";
+            return Err(Failure::bad_request("service_invalid", why));
+        }
+        let command = Command::CopyBackup(CopyBackup {
+            application,
+            service: service.clone(),
+            backup,
+            name,
+        });
+        api.propose(call.key.once(command)).await?;
+        return Ok(last_order(&api, application, &service));
     }
     if let Some(origin) = &of {
         may_use(&api, &call.caller, origin)?;
@@ -198,27 +217,7 @@ pub(super) async fn note(
         service,
         is_import,
     });
-    let key = random_key().ok_or_else(|| {
-        let why = io::Error::other("could not generate random bytes");
-        Failure::internal("recording who copies data", &why)
-    })?;
-    let command = command.with_key(key).with_author(caller.author());
-    api.propose(command).await.map(|_| ())
-}
-
-/// The status depends on what caused the error.
-pub(super) fn not_copied(service: &ServiceName, error: &io::Error) -> Failure {
-    let detail = format!("`{service}`: {error}.");
-    match error.kind() {
-        io::ErrorKind::NotFound => Failure::not_found("service_not_found", detail),
-        io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData => {
-            Failure::bad_request("content_invalid", detail)
-        }
-        _ => {
-            let title = "The server of the service failed.";
-            Failure::new(StatusCode::BAD_GATEWAY, "server_unusable", title, detail)
-        }
-    }
+    propose_as(api, caller, command).await
 }
 
 pub(super) async fn order(
@@ -240,19 +239,6 @@ async fn propose(api: &Api, key: Key, command: OrderBackup) -> ApiResult<OrderAc
     let (application, service) = (command.application, command.service.clone());
     api.propose(key.once(Command::OrderBackup(command))).await?;
     Ok(last_order(api, application, &service))
-}
-
-/// The last accepted order.
-pub(super) fn last_order(
-    api: &Api,
-    application: ApplicationId,
-    service: &ServiceName,
-) -> OrderAccepted {
-    let order = api.replica.read(|state| {
-        let backups = state.backups_of(application, service);
-        backups.map_or(0, |backups| backups.orders)
-    });
-    OrderAccepted { order, at: None }
 }
 
 async fn move_to(
@@ -387,6 +373,24 @@ async fn change_attached(
 }
 
 async fn remove(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<()> {
+    let (application, service) = call.path.clone();
+    let command = DeleteService {
+        application,
+        service,
+    };
+    let needs_backup = |state: &State| {
+        command.check(state).is_ok() && state.needs_final_backup(application, &command.service)
+    };
+    if api.replica.read(needs_backup) {
+        make_final(&api, &call.caller, call.path.clone()).await?;
+    }
+    remove_without_backup(api, call).await
+}
+
+async fn remove_without_backup(
+    api: Arc<Api>,
+    call: Call<(ApplicationId, ServiceName)>,
+) -> ApiResult<()> {
     let (application, service) = call.path;
     let command = Command::DeleteService(DeleteService {
         application,

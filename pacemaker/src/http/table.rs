@@ -2,9 +2,10 @@
 
 use crate::http::endpoint::Route;
 use crate::http::{
-    applications, buckets, certificates, changes, clocks, cluster, crons, domains, git, hostnames,
-    imports, jobs, join, nodes, offers, packages, people, replicas, reports, repositories, routes,
-    runs, runtimes, services, sessions, settings, statistics, tokens, user_tokens, why, workspaces,
+    applications, backups, buckets, certificates, changes, clocks, cluster, crons, domains, git,
+    hostnames, imports, jobs, join, nodes, offers, packages, people, replicas, reports,
+    repositories, routes, runs, runtimes, services, sessions, settings, statistics, tokens,
+    user_tokens, why, workspaces,
 };
 
 /// All endpoints.
@@ -33,6 +34,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         people::endpoints,
         sessions::endpoints,
         services::endpoints,
+        backups::endpoints,
         imports::endpoints,
         buckets::endpoints,
         settings::endpoints,

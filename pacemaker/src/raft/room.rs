@@ -83,6 +83,8 @@ fn is_way_out(command: &Command) -> bool {
         | Command::AdoptProtocol(_)
         | Command::AbortJob(_)
         | Command::DeleteApplication(_)
+        | Command::DeleteWithoutBackup(_)
+        | Command::NoteBackup(_)
         | Command::DeleteWorkspace(_)
         | Command::StopVersion(_)
         | Command::DeregisterVersion(_)

@@ -2,16 +2,20 @@
 //!
 //! ```text
 //! shop_db_5_a1b2            live
-//! shop_db_5_a1b2_new_17664  a backup or an import is being loaded into it
+//! shop_db_5_a1b2_new_17664  a backup or an import is being loaded into it, or it is a copy
+//! shop_db_5_a1b2_new_0      a backup is being tested in it
 //! shop_db_5_a1b2_old_17664  replaced by what was loaded under this number, and kept
 //! ```
 //! The names show how far a restore has got, so that the next leader can finish it. The numbers are milliseconds since
 //! 1970.
 
+use common::manifest::service::loaded_database;
+
 use super::account::Account;
 
-/// After this many milliseconds, a load was abandoned: its leader died, and it was not repeated.
-const ABANDONED_AFTER: u64 = 3 * 24 * 60 * 60 * 1_000;
+/// After this many milliseconds, a load was abandoned: its leader died, and it was not repeated. It is longer than the
+/// week for which a copy stays loaded.
+const ABANDONED_AFTER: u64 = 10 * 24 * 60 * 60 * 1_000;
 
 /// Data next to the live data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +40,7 @@ impl Account {
     /// The name of a database next to the live one.
     pub(super) fn beside(&self, data: DataBeside) -> String {
         match data {
-            DataBeside::Loaded(number) => format!("{}_new_{number}", self.name),
+            DataBeside::Loaded(number) => loaded_database(&self.name, number),
             DataBeside::Kept(number) => format!("{}_old_{number}", self.name),
         }
     }

@@ -135,17 +135,15 @@ impl Provider for Redis {
         reading(content, move |input| {
             let (prefix, mut wire) = (prefix(&order)?, wire(&order)?);
             let mut input = BufReader::new(input);
+            if !order.is_own && !matches!(taking, Taking::Loaded(_)) {
+                has_values_checked(&mut wire)?;
+            }
             let imported = match taking {
-                Taking::Loaded(number) => {
+                Taking::Loaded(number) | Taking::Uploaded(number) => {
                     let account = Account::of(&order)?;
                     beside::load(&mut wire, &account, number, &mut input)
                 }
-                Taking::Live => {
-                    if !order.is_own {
-                        has_values_checked(&mut wire)?;
-                    }
-                    transfer::import(&mut wire, &prefix, &mut input)
-                }
+                Taking::Live => transfer::import(&mut wire, &prefix, &mut input),
             };
             if imported.is_err() {
                 // If the input were not read to its end, the sender would not receive the error.

@@ -34,6 +34,8 @@ pub(crate) enum Taking {
     Live,
     /// Next to the live data, under this number.
     Loaded(u64),
+    /// The same for a backup that a user has uploaded, and may have forged.
+    Uploaded(u64),
 }
 
 /// A service, and the provider that copies its data.

@@ -5,10 +5,11 @@ use std::net::{Shutdown, TcpStream};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command};
 
-use common::manifest::service::DatabaseKind;
+use common::api::backups::TestDepth;
+use common::manifest::service::{DatabaseKind, loaded_database};
 use serde_json::{Map, Value};
 
-use super::{ClientTask, export, failed, import};
+use super::{ClientTask, export, failed, import, test};
 use crate::error::CommandError;
 
 /// A database, as `PM_SERVICES` has it.
@@ -28,14 +29,26 @@ impl Database {
         self
     }
 
+    /// The copy that this order has restored next to the live database.
+    pub(super) fn copy(self, order: u64) -> Self {
+        let name = loaded_database(&self.text("database"), order);
+        self.other(name)
+    }
+
     /// True if the database's programs support the task.
     pub(super) fn can(&self, task: ClientTask) -> bool {
         match task {
             ClientTask::Shell | ClientTask::Url | ClientTask::Connect => true,
-            ClientTask::Export | ClientTask::Import | ClientTask::Backup | ClientTask::Restore => {
-                !self.kind.client.export.is_empty()
-            }
-            ClientTask::Swap | ClientTask::Discard | ClientTask::Pack | ClientTask::Unpack => false,
+            ClientTask::Export
+            | ClientTask::Import
+            | ClientTask::Backup
+            | ClientTask::Restore
+            | ClientTask::Test => !self.kind.client.export.is_empty(),
+            ClientTask::Load
+            | ClientTask::Swap
+            | ClientTask::Discard
+            | ClientTask::Pack
+            | ClientTask::Unpack => false,
         }
     }
 
@@ -48,13 +61,16 @@ impl Database {
                 "applications may not read all data of a {}: run `pm service export` or `import` outside",
                 self.kind.title
             ))),
-            ClientTask::Swap | ClientTask::Discard | ClientTask::Pack | ClientTask::Unpack => {
-                Err(failed("the service is not a directory"))
-            }
+            ClientTask::Load
+            | ClientTask::Swap
+            | ClientTask::Discard
+            | ClientTask::Pack
+            | ClientTask::Unpack => Err(failed("the service is not a directory")),
             ClientTask::Export => export::export(self),
             ClientTask::Backup => export::back_up(self),
             ClientTask::Import => import::import(self),
             ClientTask::Restore => import::restore(self),
+            ClientTask::Test => test::restore(self, TestDepth::Full),
         }
     }
 

@@ -22,6 +22,7 @@ use host::remove_if_present;
 use self::archive::Part;
 use self::kept::{KeptFiles, carry, sync};
 use self::sqlite::Copies;
+use super::test::print_contents;
 use super::{ClientTask, DataBeside, failed};
 use crate::error::CommandError;
 
@@ -30,7 +31,9 @@ const ARRIVING: &str = "@arriving";
 
 pub(super) fn run(task: ClientTask, path: &Path, beside: &DataBeside) -> Result<(), CommandError> {
     match (task, beside.with, beside.keep) {
-        (ClientTask::Shell, ..) => {
+        (ClientTask::Shell, copy, _) => {
+            let copy = copy.map(|number| open(path).map(|files| files.kept(number)));
+            let path = copy.transpose()?.unwrap_or_else(|| path.to_owned());
             let error = Command::new("bash").current_dir(path).exec();
             Err(failed(format!("could not start bash: {error}")))
         }
@@ -43,6 +46,13 @@ pub(super) fn run(task: ClientTask, path: &Path, beside: &DataBeside) -> Result<
         }
         // Pacemakers of earlier releases do not keep the replaced files.
         (ClientTask::Restore, _, None) => open(path)?.replace(unpack),
+        (ClientTask::Load, _, Some(number)) => open(path)?.load(number, unpack),
+        (ClientTask::Test, ..) => open(path)?.with_scratch(|scratch| {
+            unpack(scratch)?;
+            let files = count_files(scratch)
+                .map_err(|error| failed(format!("could not count the files: {error}")))?;
+            print_contents(&[(files, "file")])
+        }),
         (ClientTask::Swap, Some(kept), Some(number)) => {
             let files = open(path)?;
             files.swap(kept, number).map_err(not_replaced)?;
@@ -52,7 +62,7 @@ pub(super) fn run(task: ClientTask, path: &Path, beside: &DataBeside) -> Result<
             let discarded = open(path)?.discard(kept);
             discarded.map_err(|error| failed(format!("could not delete the old files: {error}")))
         }
-        (ClientTask::Swap | ClientTask::Discard, ..) => {
+        (ClientTask::Load | ClientTask::Swap | ClientTask::Discard, ..) => {
             Err(failed("`--with` and `--keep` must choose the files"))
         }
         (ClientTask::Pack | ClientTask::Unpack | ClientTask::Url | ClientTask::Connect, ..) => Err(
@@ -131,6 +141,22 @@ fn arrive(arriving: &Path, paths: &[PathBuf]) -> Result<(), CommandError> {
 
 fn unpack(directory: &Path) -> Result<(), CommandError> {
     archive::unpack(io::stdin().lock(), directory)
+}
+
+/// The number of files and links below a directory.
+fn count_files(directory: &Path) -> io::Result<u64> {
+    let (mut open, mut count) = (vec![directory.to_owned()], 0);
+    while let Some(directory) = open.pop() {
+        for entry in fs::read_dir(directory)? {
+            let entry = entry?;
+            if entry.file_type()?.is_dir() {
+                open.push(entry.path());
+            } else {
+                count += 1;
+            }
+        }
+    }
+    Ok(count)
 }
 
 fn open(path: &Path) -> Result<KeptFiles, CommandError> {

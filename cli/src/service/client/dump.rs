@@ -41,6 +41,8 @@ pub(super) enum Decision {
 /// The changes that an import makes to dumps of one kind of database.
 pub(super) trait Rules {
     const DIALECT: Dialect;
+    /// False to leave out all statements that only have data.
+    const HAS_ROWS: bool = true;
 
     /// Decides about a statement, of which `head` is [`Statement::head`]. An error says why it cannot be imported.
     fn judge(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String>;
@@ -58,6 +60,30 @@ pub(super) trait Rules {
 
     /// A message for the user after a successful import.
     fn notes(&self) -> Vec<String>;
+}
+
+/// Other rules, but without any rows.
+pub(super) struct SchemaOnly<'a, R>(pub(super) &'a mut R);
+
+impl<R: Rules> Rules for SchemaOnly<'_, R> {
+    const DIALECT: Dialect = R::DIALECT;
+    const HAS_ROWS: bool = false;
+
+    fn judge(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String> {
+        // `lowrite` writes a piece of a large object.
+        if head.starts_with("COPY ") || head.starts_with("SELECT PG_CATALOG . LOWRITE ") {
+            return Ok(Decision::LeaveOut);
+        }
+        self.0.judge(statement, head)
+    }
+
+    fn judge_command(&self, line: &str) -> Result<Decision, String> {
+        self.0.judge_command(line)
+    }
+
+    fn notes(&self) -> Vec<String> {
+        self.0.notes()
+    }
 }
 
 /// Why a dump was not copied to its end.
@@ -174,7 +200,11 @@ impl ImportProgress {
         if is_data {
             self.databases.use_current()?;
             rules.see_data(statement);
-            return Ok(Decision::Keep);
+            return Ok(if R::HAS_ROWS {
+                Decision::Keep
+            } else {
+                Decision::LeaveOut
+            });
         }
         self.complete.see(&head);
         if BEGIN.iter().any(begins) {
@@ -244,6 +274,19 @@ mod tests {
 
     fn mysql(server: &str, dump: &str) -> String {
         import(Mysql::new(server), dump).unwrap().0
+    }
+
+    #[test]
+    fn test_of_the_schema_leaves_out_rows_only() {
+        let dump = "CREATE INDEX a ON b (c);\nCOPY public.b (c) FROM stdin;\n1\n\\.\nINSERT INTO b VALUES (2);\n\
+                    ALTER TABLE b ADD CHECK (c > 0);\n";
+
+        let (sql, _) = import(SchemaOnly(&mut Postgres::new(POSTGRES)), dump).unwrap();
+
+        assert_eq!(
+            sql,
+            "CREATE INDEX a ON b (c);\n\n\n\n\nALTER TABLE b ADD CHECK (c > 0);\n"
+        );
     }
 
     fn refused<T>(result: Result<T, String>) -> String {

@@ -4,10 +4,12 @@ use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::thread::{self, JoinHandle};
 
+use common::api::backups::TestDepth;
+
 use super::database::Database;
 use super::dump::mysql::{self, FOREIGN_STRING, Mysql};
 use super::dump::postgres::{self, Postgres};
-use super::dump::{self, CopyError, Rules};
+use super::dump::{self, CopyError, Rules, SchemaOnly};
 use super::failed;
 use super::failure::ClientFailure;
 use super::input::{self, DumpFile};
@@ -38,20 +40,24 @@ const REMARKS: [&str; 3] = ["Error (Code ", "Note (Code ", "Warning (Code "];
 
 /// Adds the data from standard input to the database.
 pub(super) fn import(database: &Database) -> Result<(), CommandError> {
-    load(database, "")
+    load(database, "", TestDepth::Full)
 }
 
 /// Replaces everything in the database with the data from standard input.
 pub(super) fn restore(database: &Database) -> Result<(), CommandError> {
     match database.protocol {
-        _ if !database.is_live => load(database, ""),
-        "mysql" => load(database, &database.ask(EMPTY_MYSQL)?.replace('\n', " ")),
-        _ => load(database, EMPTY_POSTGRES),
+        _ if !database.is_live => load(database, "", TestDepth::Full),
+        "mysql" => load(
+            database,
+            &database.ask(EMPTY_MYSQL)?.replace('\n', " "),
+            TestDepth::Full,
+        ),
+        _ => load(database, EMPTY_POSTGRES, TestDepth::Full),
     }
 }
 
 /// Executes the SQL from standard input, after these statements.
-fn load(database: &Database, first: &str) -> Result<(), CommandError> {
+pub(super) fn load(database: &Database, first: &str, depth: TestDepth) -> Result<(), CommandError> {
     let protocol = database.protocol;
     let input = input::open(io::stdin(), protocol).map_err(|error| refused(error.to_string()))?;
     let sql = match input {
@@ -66,6 +72,7 @@ fn load(database: &Database, first: &str) -> Result<(), CommandError> {
             program,
             first,
             last: "",
+            depth,
         };
         return client.run(rules, sql);
     }
@@ -79,6 +86,7 @@ fn load(database: &Database, first: &str) -> Result<(), CommandError> {
         program,
         first: "",
         last: postgres::END_IMPORT,
+        depth,
     };
     client.run(rules, sql)
 }
@@ -89,6 +97,7 @@ struct Client<'a> {
     program: Command,
     first: &'a str,
     last: &'a str,
+    depth: TestDepth,
 }
 
 impl Client<'_> {
@@ -135,7 +144,10 @@ impl Client<'_> {
         input: &mut impl Write,
     ) -> Result<(), CopyError> {
         input.write_all(self.first.as_bytes())?;
-        dump::copy(sql, rules, input)?;
+        match self.depth {
+            TestDepth::Schema => dump::copy(sql, &mut SchemaOnly(rules), input)?,
+            TestDepth::Full => dump::copy(sql, rules, input)?,
+        }
         input.write_all(self.last.as_bytes())?;
         Ok(input.flush()?)
     }

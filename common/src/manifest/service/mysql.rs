@@ -52,6 +52,9 @@ const CLIENT: ClientPrograms = ClientPrograms {
         "--skip-column-names",
         "--execute",
     ],
+    tables: "SELECT CONCAT('`', REPLACE(table_name, '`', '``'), '`') FROM information_schema.tables \
+             WHERE table_schema = DATABASE() AND table_type NOT IN ('VIEW', 'SEQUENCE') \
+             AND LOCATE(CHAR(10), table_name) = 0",
     export: &[
         "mysqldump",
         "--default-character-set=utf8mb4",

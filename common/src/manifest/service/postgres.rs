@@ -49,6 +49,10 @@ const CLIENT: ClientPrograms = ClientPrograms {
         "--tuples-only",
         "--command",
     ],
+    tables: "SELECT format('%I.%I', nspname, relname) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace \
+             WHERE relkind = 'r' AND nspname NOT IN ('pg_catalog', 'information_schema') \
+             AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT') \
+             AND strpos(nspname || relname, chr(10)) = 0",
     export: &[
         "pg_dump",
         "--no-owner",

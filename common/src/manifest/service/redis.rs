@@ -43,6 +43,7 @@ const CLIENT: ClientPrograms = ClientPrograms {
     },
     shell: &["redis-cli"],
     query: &[],
+    tables: "",
     export: &[],
     import: &[],
 };

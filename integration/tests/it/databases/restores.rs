@@ -4,12 +4,13 @@
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
-use common::api::services::{EndedOrder, RESTORE, RestoreRequest};
+use common::api::services::{EndedOrder, Origin, RESTORE, RestoreRequest};
 use common::id::ServiceName;
 use integration::{DevProcess, eventually, pm_program};
 use serde_json::Value;
 use tokio::process::Command;
 
+use super::backups::tested;
 use super::gate::Gate;
 use super::managed::url;
 use super::servers::{self, PASSWORD, Server};
@@ -112,15 +113,22 @@ async fn shown(dev: &DevProcess) -> Result<Value> {
     dev.pm(&show).await?.success()?.json()
 }
 
+fn request(backup: u64) -> RestoreRequest {
+    RestoreRequest {
+        backup: Some(backup),
+        ..RestoreRequest::default()
+    }
+}
+
 /// Restores a backup, which may take several leaders; true if one had to die.
-async fn restore(dev: &mut DevProcess, gate: &Gate, backup: u64, messages: usize) -> Result<bool> {
+async fn restore(
+    dev: &mut DevProcess,
+    gate: &Gate,
+    request: RestoreRequest,
+    messages: usize,
+) -> Result<bool> {
     let shop = dev.application("shop").await?.id;
     let names = (shop, ServiceName::parse("db")?);
-    let request = RestoreRequest {
-        backup: Some(backup),
-        of: None,
-        empty: false,
-    };
     gate.close_after(messages);
     let order = dev
         .client()?
@@ -155,7 +163,7 @@ async fn import_in_pieces(dev: &DevProcess, gate: &Gate, step: usize) -> Result<
         gate.close_after(messages);
         let mut import = Command::new(pm_program()?);
         import
-            .args(["service", "import", "shop", "db"])
+            .args(["service", "import", "shop", "db", "--no-backup"])
             .env("XDG_CONFIG_HOME", dev.directory().join("config"))
             .stdin(fs::File::open(dev.directory().join("more"))?);
         let mut import = import.kill_on_drop(true).spawn()?;
@@ -174,10 +182,77 @@ async fn import_in_pieces(dev: &DevProcess, gate: &Gate, step: usize) -> Result<
     }
     eventually("the table is imported", || async {
         // The leader may still be busy with the last attempt.
-        let import = ["service", "import", "shop", "db"];
+        let import = ["service", "import", "shop", "db", "--no-backup"];
         piped(dev, &import, Some("more"), "said").await.ok()
     })
     .await
+}
+
+/// Kills the leader after each number of messages of a copy, its swap, and a clone. Returns how many leaders died.
+async fn copies_survive(
+    kind: &DatabaseKind,
+    dev: &mut DevProcess,
+    gate: &Gate,
+    port: u16,
+) -> Result<usize> {
+    deploy(dev, &application("source", kind.plugin, "true")?).await?;
+    let fill = ["service", "clone", "shop", "source", "--yes"];
+    dev.pm(&fill).await?.success()?;
+    dev.pm(&["service", "backup", "source"]).await?.success()?;
+    let (name, live) = (
+        ServiceName::parse("check")?,
+        kind.databases(port).await?.remove(0),
+    );
+    let copy = RestoreRequest {
+        copy: Some(name),
+        ..request(1)
+    };
+    let clone = RestoreRequest {
+        of: Some(Origin {
+            application: dev.application("source").await?.id,
+            service: ServiceName::parse("db")?,
+        }),
+        ..RestoreRequest::default()
+    };
+    tested(dev, "source", 2).await?;
+    let mut deaths = 0;
+    for messages in 1.. {
+        let before = deaths;
+        deaths += usize::from(restore(dev, gate, copy.clone(), messages).await?);
+        assert_eq!(
+            kind.ask(port, &live, LOOK).await?,
+            ["5"],
+            "copied after {messages} messages"
+        );
+        let number = shown(dev).await?["backups"][1]["number"].as_u64();
+        let swap = request(number.context("the copy is listed")?);
+        for (request, sum) in [(swap, "1"), (clone.clone(), "5")] {
+            deaths += usize::from(restore(dev, gate, request, messages).await?);
+            assert_eq!(
+                kind.ask(port, &live, LOOK).await?,
+                [sum],
+                "after {messages} messages"
+            );
+            if !kind.code.is_empty() {
+                let found = kind
+                    .ask(port, &live, "SELECT count(*) FROM doubled")
+                    .await?;
+                assert_eq!(found.len(), 1, "after {messages} messages");
+            }
+            let replaced = shown(dev).await?["backups"][1]["number"].to_string();
+            let delete = ["service", "backup", "shop", "db", "--delete", &replaced];
+            let databases = kind.databases(port).await?.len();
+            dev.pm(&delete).await?.success()?;
+            eventually("the replaced database is deleted", || async {
+                (kind.databases(port).await.ok()?.len() < databases).then_some(())
+            })
+            .await?;
+        }
+        if deaths == before {
+            break;
+        }
+    }
+    Ok(deaths)
 }
 
 async fn survives(kind: &DatabaseKind, server: &Server) -> Result<()> {
@@ -190,11 +265,12 @@ async fn survives(kind: &DatabaseKind, server: &Server) -> Result<()> {
     fs::write(dev.directory().join("after"), AFTER)?;
     let [begin, end] = kind.dump;
     fs::write(dev.directory().join("more"), [begin, MORE, end].concat())?;
-    let import = ["service", "import", "shop", "db"];
+    let import = ["service", "import", "shop", "db", "--no-backup"];
     piped(&dev, &import, Some("before"), "said").await?;
     dev.pm(&["service", "backup", "shop", "db"])
         .await?
         .success()?;
+    tested(&dev, "shop", 1).await?;
     piped(&dev, &import, Some("after"), "said").await?;
     let live = kind.databases(server.port).await?.remove(0);
     let step = std::env::var(ROUNDS_VARIABLE).map_or(STEP, |_| 1);
@@ -206,7 +282,7 @@ async fn survives(kind: &DatabaseKind, server: &Server) -> Result<()> {
     for messages in (step.div_ceil(2)..).step_by(step) {
         let writer = Writer::start(&url).await?;
         writer.goes_on(1).await?;
-        let has_died = restore(&mut dev, &gate, 1, messages).await?;
+        let has_died = restore(&mut dev, &gate, request(1), messages).await?;
         kind.has_all(server.port, writer).await?;
         let found = kind.ask(server.port, &live, LOOK).await?;
         assert_eq!(found, ["1"], "after {messages} messages");
@@ -217,7 +293,7 @@ async fn survives(kind: &DatabaseKind, server: &Server) -> Result<()> {
         // What was replaced comes back, and what it replaces is deleted.
         let replaced = shown(&dev).await?["backups"][1]["number"].as_u64();
         let replaced = replaced.context("the replaced data is kept")?;
-        let has_died_again = restore(&mut dev, &gate, replaced, messages).await?;
+        let has_died_again = restore(&mut dev, &gate, request(replaced), messages).await?;
         let found = kind.ask(server.port, &live, LOOK).await?;
         assert_eq!(found, ["5"], "after {messages} messages");
         let kept = shown(&dev).await?["backups"][1]["number"].to_string();
@@ -240,6 +316,10 @@ async fn survives(kind: &DatabaseKind, server: &Server) -> Result<()> {
     assert_eq!(found, ["1"]);
     kind.has_all(server.port, writer).await?;
 
+    if step == 1 {
+        let deaths = copies_survive(kind, &mut dev, &gate, server.port).await?;
+        println!("{deaths} leaders died in copies, swaps and clones");
+    }
     println!("{deaths} leaders died");
     ensure!(deaths > 1, "no leader had to die");
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;

@@ -1,7 +1,8 @@
 //! Deleting an application.
 //!
 //! ```text
-//! DeleteApplication ─► Drain: no version is current, none is wanted; the planner withdraws, drains
+//! DeleteApplication ─► a final backup of each service (`services::final_backups`); if one fails, so does the job
+//!                   ─► Drain: no version is current, none is wanted; the planner withdraws, drains
 //!                      and stops every instance as it does with any that is not wanted
 //!                   ─► Deregister: hearts have removed them
 //!                   ─► Services: providers have removed what was made for it
@@ -20,6 +21,7 @@ use crate::limits::DELETED_APPLICATIONS_TOLD;
 use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::applications::{Application, VersionGoal, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::services::final_backups::FINAL_BACKUP_STEP;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -44,17 +46,49 @@ impl LogCommand for DeleteApplication {
         ))
     }
 
+    /// Only deletions by users begin with backups. The leader deletes previews, whose data is not worth one.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let application = change.state.find_application(self.application)?;
-        check_idle(application)?;
-        change.state.check_unborrowed(application, None)?;
-        self.begin(change)
+        let application = self.check(change.state)?;
+        let has_backups = change.by.is_some() && change.state.check_final_backups(application)?;
+        self.begin(change, has_backups.then_some(FINAL_BACKUP_STEP))
+    }
+}
+
+/// Deletes an application without making final backups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteWithoutBackup(pub DeleteApplication);
+
+impl LogCommand for DeleteWithoutBackup {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::TEMPORARY_BACKUPS)
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditNote> {
+        let mut note = self.0.audit(state)?;
+        note.text.push_str(", without a final backup");
+        Some(note)
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        self.0.check(change.state)?;
+        self.0.begin(change, None)
     }
 }
 
 impl DeleteApplication {
-    /// Begins the deletion without the checks for requests of users.
-    pub(crate) fn begin(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+    fn check<'a>(&self, state: &'a State) -> Result<&'a Application, Rejection> {
+        let application = state.find_application(self.application)?;
+        check_idle(application)?;
+        state.check_unborrowed(application, None)?;
+        Ok(application)
+    }
+
+    /// Begins the deletion without the checks for requests of users, with `first` before its other steps.
+    pub(crate) fn begin(
+        &self,
+        change: &mut Transition<'_>,
+        first: Option<StepName>,
+    ) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
         if application.versions.is_empty() {
             return Err(version_state_of_none(application));
@@ -65,14 +99,10 @@ impl DeleteApplication {
             application: self.application,
             version: application.current.unwrap_or(newest),
         };
-        let mut steps = vec![StepName::Drain, StepName::Deregister];
+        let mut steps = Vec::from_iter(first);
+        steps.extend([StepName::Drain, StepName::Deregister]);
         if !application.services.is_empty() || !application.going.is_empty() {
             steps.push(StepName::Services);
-        }
-        if let Some(application) = change.application(self.application) {
-            // They are deleted with the others.
-            let going = std::mem::take(&mut application.going);
-            application.services.extend(going);
         }
         Ok(change.begin_job(JobKind::Delete, target, &steps))
     }
@@ -95,6 +125,9 @@ impl Transition<'_> {
         let Some(application) = self.application(id) else {
             return;
         };
+        // They are deleted with the others.
+        let going = std::mem::take(&mut application.going);
+        application.services.extend(going);
         application.current = None;
         application.previous = None;
         application.exclusive_owner = None;

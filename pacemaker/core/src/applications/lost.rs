@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::nodes::{data_in_words, workspace_flag};
 use crate::records::applications::{Application, LostDirectory, Version};
+use crate::records::backups::Backup;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::services::Rotation;
 use crate::state::State;
@@ -297,7 +298,7 @@ impl Transition<'_> {
             && let Some(backups) = known.backups.get_mut(service)
         {
             // The data that earlier restores replaced is on the lost machine.
-            backups.kept.retain(|backup| backup.expires.is_none());
+            backups.kept.retain(Backup::is_stored);
             backups.discarded.clear();
         }
         // Release commands run again: an empty database needs its tables, and an old backup may lack some.

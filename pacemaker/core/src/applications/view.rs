@@ -185,7 +185,8 @@ impl State {
                     (service.plugin.as_str() == ATTACHED).then(|| other.name.clone())
                 }),
                 backups: backups.map(Backups::views).unwrap_or_default(),
-                plan: backups.and_then(|backups| backups.plan),
+                plan: self.schedule_of(application, &service.name),
+                tests: backups.map(Backups::test_views).unwrap_or_default(),
                 under_way: backups
                     .and_then(|backups| backups.wanted.as_ref().map(BackupOrder::task)),
                 ended: backups.and_then(|backups| backups.ended.clone()),

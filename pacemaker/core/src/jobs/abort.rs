@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::people::Scope;
+use crate::services::final_backups::FINAL_BACKUP_STEP;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -59,6 +60,10 @@ impl LogCommand for AbortJob {
                 return cannot(format!(
                     "job {id} stops processes and cannot be undone: start the version again when the job has ended"
                 ));
+            }
+            JobKind::Delete if record.step() == Some(FINAL_BACKUP_STEP) => {
+                change.end_undone(id, None);
+                return Ok(Outcome::Done);
             }
             JobKind::Delete => {
                 return cannot(format!(

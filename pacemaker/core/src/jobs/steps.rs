@@ -22,6 +22,7 @@ use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::instances::Instance;
 use crate::records::jobs::JobRecord;
 use crate::records::outcome::{Rejection, stale};
+use crate::services::final_backups::FINAL_BACKUP_STEP;
 use crate::sightings::Sightings;
 use crate::state::State;
 use crate::transition::Transition;
@@ -74,6 +75,7 @@ fn meaning(kind: JobKind, step: StepName) -> &'static dyn Meaning {
         (StepName::Deregister, _) => &stop::Deregister,
         (StepName::Services, JobKind::Delete) => &services::Remove,
         (StepName::Services, _) => &services::Provide,
+        (FINAL_BACKUP_STEP, JobKind::Delete) => &services::BackUp,
         (StepName::Run, _) => &run::Run,
         (StepName::Source | StepName::Manifest | StepName::Package, _) => &Nothing,
     }

@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::api::backups::{BackupOccasion, TestRestore};
 use common::api::services::{BackupPlan, EndedOrder};
 use common::assignment::PackageReference;
+use common::id::{ApplicationName, PluginName, ServiceName, WorkspaceId};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -17,9 +19,18 @@ pub struct Backups {
     pub last: u64,
     /// All backups, oldest first.
     pub kept: Vec<Backup>,
-    /// The schedule for further backups.
+    /// The schedule that a user has set, instead of the nightly backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<BackupPlan>,
+    /// True if a user has turned scheduled backups off, including the nightly ones.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_off: bool,
+    /// The last test restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tested: Option<TestRestore>,
+    /// The last full test restore that succeeded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proven: Option<TestRestore>,
     /// The number of the last order.
     pub orders: u64,
     /// The present order, if any.
@@ -51,9 +62,54 @@ pub struct Backup {
     /// The size of the service's data when the backup was made, if known. A restore needs as much space.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_size: Option<u64>,
-    /// When it is deleted, if a restore or an import replaced this data.
+    /// When it is deleted, if it is replaced data, a copy, or has an `occasion`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<Timestamp>,
+    /// Why it was made, if it is only kept for a week.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub occasion: Option<BackupOccasion>,
+    /// Its name, if it is a restored copy next to the live data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy: Option<ServiceName>,
+}
+
+impl Backup {
+    /// A backup that has no number yet.
+    #[must_use]
+    pub fn new(at: Timestamp, content: PackageReference, place: BackupLocation) -> Self {
+        Self {
+            number: 0,
+            at,
+            content,
+            place,
+            by: None,
+            restored_size: None,
+            expires: None,
+            occasion: None,
+            copy: None,
+        }
+    }
+
+    /// True if it was written to a file, and so outlives the machine of its service.
+    #[must_use]
+    pub fn is_stored(&self) -> bool {
+        !matches!(self.place, BackupLocation::Beside { .. })
+    }
+}
+
+/// A backup of a deleted service. A new service with the same names gets it back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FinalBackup {
+    /// The workspace of the application.
+    pub workspace: WorkspaceId,
+    /// The application that had the service.
+    pub application: ApplicationName,
+    /// The name of the service.
+    pub service: ServiceName,
+    /// Its kind. None if its offer was already gone.
+    pub kind: Option<PluginName>,
+    /// The backup.
+    pub backup: Backup,
 }
 
 /// Where a backup is kept.
@@ -96,6 +152,12 @@ pub struct BackupOrder {
     /// The object that will become a backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopts: Option<UnknownObject>,
+    /// Why the backup is made, if it will only be kept for a week.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub occasion: Option<BackupOccasion>,
+    /// Set if `restore` becomes a copy with this name next to the live data, instead of replacing it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy: Option<ServiceName>,
     /// Who requested it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,

@@ -50,16 +50,11 @@ impl LogCommand for AdoptBackup {
             let why = format!("`{key}` already belongs to a backup");
             return Err(reject(RejectionCode::Invalid, why));
         }
-        let (by, now) = (change.by.clone(), change.now());
-        if let Some(backups) = change.backups(self.application, &self.service) {
-            backups.orders = backups.orders.saturating_add(1).max(now.0);
-            backups.wanted = Some(BackupOrder {
-                order: backups.orders,
-                adopts: Some(self.object.clone()),
-                by,
-                ..BackupOrder::default()
-            });
-        }
+        let order = BackupOrder {
+            adopts: Some(self.object.clone()),
+            ..BackupOrder::default()
+        };
+        change.give_order(self.application, &self.service, order);
         Ok(Outcome::Done)
     }
 }

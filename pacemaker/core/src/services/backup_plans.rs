@@ -1,6 +1,7 @@
 //! The backups that a service has: which are kept, and when the schedule requires the next.
 
-use common::api::services::{BackupPlan, BackupView};
+use common::api::backups::BackupOccasion;
+use common::api::services::{BackupPlan, BackupView, CopyView};
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::{ATTACHED, BUCKET, PARAMETERS, PROGRAM, server};
@@ -9,7 +10,7 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::backups::check_service;
-use crate::limits::{BACKUPS_KEPT, BACKUPS_MAX};
+use crate::limits::{BACKUPS_KEPT, BACKUPS_MAX, BACKUPS_PER_OCCASION_MAX};
 use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupLocation, Backups};
@@ -56,6 +57,7 @@ impl LogCommand for PlanBackups {
         let protocol = change.state.protocol;
         if let Some(backups) = change.backups(self.application, &self.service) {
             backups.plan = self.plan;
+            backups.is_off = self.plan.is_none() && protocol >= ProtocolVersion::THIRD;
             backups.prune(protocol);
         }
         Ok(Outcome::Done)
@@ -74,16 +76,27 @@ impl Transition<'_> {
 }
 
 impl Backups {
-    /// Drops the oldest backups. Scheduled backups never displace those that users requested.
+    /// Drops the oldest backups. Scheduled backups never displace those that users requested, and while test restores
+    /// fail, the last backup that passed one stays.
     pub(super) fn prune(&mut self, protocol: ProtocolVersion) {
         let planned = self.plan.map_or(BACKUPS_KEPT, |plan| plan.keep);
         let requested = planned.max(BACKUPS_KEPT);
         let (mut has_planned, mut has_requested) = (0, 0);
+        let last_good = self.last_good();
+        let mut occasions = Vec::new();
         self.kept.reverse();
         self.kept.retain(|backup| {
+            if let Some(occasion) = backup
+                .occasion
+                .filter(|one| *one != BackupOccasion::Deletion)
+            {
+                occasions.push(occasion);
+                let same = occasions.iter().filter(|one| **one == occasion);
+                return same.count() <= BACKUPS_PER_OCCASION_MAX;
+            }
             let is_requested = backup.by.is_some() && protocol >= ProtocolVersion::THIRD;
             let (count, most) = match is_requested {
-                _ if backup.expires.is_some() => return true,
+                _ if backup.expires.is_some() || last_good == Some(backup.number) => return true,
                 true => (&mut has_requested, requested),
                 false => (&mut has_planned, planned),
             };
@@ -110,7 +123,7 @@ impl Backups {
         self.kept.iter().filter(|backup| backup.expires.is_none())
     }
 
-    /// Backups, newest first, and then replaced data. A restore without a number takes the first.
+    /// Backups, newest first, and then what is only kept for a week. A restore without a number takes the first.
     pub(super) fn by_preference(&self) -> impl Iterator<Item = &Backup> {
         let newest = self.kept.iter().rev();
         let replaced = newest.filter(|backup| backup.expires.is_some());
@@ -125,6 +138,14 @@ impl Backups {
             size: backup.content.size,
             by: backup.by.clone(),
             expires: backup.expires,
+            occasion: backup.occasion,
+            copy: match (&backup.copy, &backup.place) {
+                (Some(name), BackupLocation::Beside { order, .. }) => Some(CopyView {
+                    name: name.clone(),
+                    order: *order,
+                }),
+                _ => None,
+            },
         };
         self.by_preference().map(view).collect()
     }
@@ -139,17 +160,18 @@ impl State {
         kept.map(|backup| &backup.content)
     }
 
-    /// All backups, including those that are being restored.
+    /// All backups, including those that are being restored, and those of deleted services.
     pub(super) fn backups(&self) -> impl Iterator<Item = &Backup> {
         let applications = self.applications.values();
         let all = applications.flat_map(|application| application.backups.values());
-        all.flat_map(|backups| {
+        let all = all.flat_map(|backups| {
             let wanted = backups.wanted.iter();
             backups
                 .kept
                 .iter()
                 .chain(wanted.filter_map(|wanted| wanted.restore.as_ref()))
-        })
+        });
+        all.chain(self.final_backups.iter().map(|one| &one.backup))
     }
 
     /// The services that need a scheduled backup now.
@@ -167,6 +189,20 @@ impl State {
             due.map(|(service, _)| (application.id, service.clone()))
         });
         all.collect()
+    }
+
+    /// True if a backup of the service can be made: it has data, and a version of the application can reach that.
+    #[must_use]
+    pub fn can_back_up(&self, application: ApplicationId, service: &ServiceName) -> bool {
+        self.applications.get(&application).is_some_and(|known| {
+            let mut services = known.services.iter();
+            let spec = services.find(|one| one.name == *service);
+            spec.is_some_and(|spec| !self.all_told(application, spec).is_empty())
+                && known.current.is_some()
+                && self.kind_by_name(known, service).is_some()
+                && self.check_backed_up(known, service).is_ok()
+                && self.check_not_lost(known, service).is_ok()
+        })
     }
 
     /// The backups of a service.

@@ -5,11 +5,13 @@
 //! ```
 //! An order stays until its outcome is recorded. If the leader dies before that, the next one carries it out again.
 //! The bytes are packages, which pacemakers keep while they are referenced here. Data that a restore replaced is kept
-//! next to the live data (`replaced`). Schedules are in `backup_plans`.
+//! next to the live data (`replaced`). A backup becomes due by a schedule (`backup_plans`), at night (`nightly`), or
+//! before a deletion (`final_backups`), and is then tested (`test_restores`).
 
+use common::api::backups::BackupOccasion;
 use common::api::services::{EndedOrder, OrderView};
 use common::assignment::PackageReference;
-use common::id::{ApplicationId, ServiceName};
+use common::id::{ApplicationId, PluginName, ServiceName};
 use common::protocol::ProtocolVersion;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -54,6 +56,8 @@ pub struct OrderBackup {
 pub enum BackupTask {
     /// Make a backup.
     Make,
+    /// Make a backup that is kept for a week.
+    MakeFor(BackupOccasion),
     /// Replace the service's data with this backup, or with the latest if none is given.
     Restore(Option<u64>),
     /// Move the tables of an import into the live data. They were loaded next to it under this number.
@@ -80,7 +84,9 @@ impl LogCommand for OrderBackup {
     fn needs(&self) -> Option<Feature> {
         let is_import = matches!(self.task, BackupTask::Import(_));
         let is_new = is_import || self.of.is_some();
-        Some(if is_new {
+        Some(if matches!(self.task, BackupTask::MakeFor(_)) {
+            Feature::TEMPORARY_BACKUPS
+        } else if is_new {
             Feature::REPLACED_DATA
         } else {
             Feature::SECOND
@@ -89,7 +95,7 @@ impl LogCommand for OrderBackup {
 
     fn audit(&self, _state: &State) -> Option<AuditNote> {
         let text = match self.task {
-            BackupTask::Make => format!("backed up `{}`", self.service),
+            BackupTask::Make | BackupTask::MakeFor(_) => format!("backed up `{}`", self.service),
             BackupTask::Restore(_) => format!("restored a backup of `{}`", self.service),
             // The import was already added when it began.
             BackupTask::Import(_) => return None,
@@ -105,71 +111,82 @@ impl LogCommand for OrderBackup {
             task,
             of,
         } = self;
-        let known = change.state.find_application(*application)?;
-        change.state.check_backed_up(known, service)?;
-        if change.state.is_moving(known, service) {
-            let why = format!(
-                "`{service}` is being moved to another machine: wait until it has finished"
-            );
-            return Err(reject(RejectionCode::Busy, why));
-        }
-        let (restore, import) = match task {
-            BackupTask::Make => {
-                // The backup would be empty, and could displace a good one.
-                change.state.check_not_lost(known, service)?;
-                (None, None)
-            }
+        let state = &*change.state;
+        let known = state.find_application(*application)?;
+        state.check_backed_up(known, service)?;
+        state.check_not_moving(known, service)?;
+        let mut order = BackupOrder::default();
+        match *task {
+            BackupTask::Make => {}
+            BackupTask::MakeFor(occasion) => order.occasion = Some(occasion),
             BackupTask::Restore(number) => {
-                let backup = match of {
-                    Some(of) => change.state.backup_of_other(known, service, of, *number)?,
-                    None => change.state.backup(*application, service, *number)?,
-                };
-                if backup.expires.is_some() && of.is_none() {
-                    // The replaced data was on the same machine.
-                    change.state.check_not_lost(known, service)?;
-                }
-                (Some(backup), None)
+                order.restore = Some(match of {
+                    Some(of) => state.backup_of_other(known, service, of, number)?,
+                    None => state.backup(*application, service, number)?,
+                });
             }
-            BackupTask::Import(number) => {
-                change.state.check_not_lost(known, service)?;
-                (None, Some(*number))
-            }
-        };
-        let wanted = known
-            .backups
-            .get(service)
-            .and_then(|backups| backups.wanted.as_ref());
-        if let Some(wanted) = wanted {
-            let is_other = wanted.moves.is_some() || wanted.adopts.is_some();
-            if !is_other && (&wanted.restore, wanted.import) == (&restore, import) {
-                return Ok(Outcome::Done);
-            }
-            let doing = wanted.in_words();
-            let why = format!("`{service}` is busy: {doing}. Try again when it has finished");
-            return Err(reject(RejectionCode::Busy, why));
+            BackupTask::Import(number) => order.import = Some(number),
         }
-        let by = change.by.clone();
-        if restore.is_some() {
+        // Only a stored backup can replace lost data. A new backup would be empty, and could displace a good one.
+        if !order.restore.as_ref().is_some_and(Backup::is_stored) {
+            state.check_not_lost(known, service)?;
+        }
+        if !known.is_new_order(service, &order)? {
+            return Ok(Outcome::Done);
+        }
+        if order.restore.is_some() {
             change.place_lost_data(*application, service)?;
         }
-        // Replaced data is kept under this number. A cluster that was recovered from an older copy must not reuse one.
-        let least = match change.state.protocol >= ProtocolVersion::THIRD {
-            true => change.now().0,
-            false => 0,
+        change.give_order(*application, service, order);
+        Ok(Outcome::Done)
+    }
+}
+
+impl Application {
+    /// False if the same action is already running for the service. Refuses the order if another one is.
+    pub(super) fn is_new_order(
+        &self,
+        service: &ServiceName,
+        order: &BackupOrder,
+    ) -> Result<bool, Rejection> {
+        let backups = self.backups.get(service);
+        let Some(wanted) = backups.and_then(|backups| backups.wanted.as_ref()) else {
+            return Ok(true);
         };
-        if let Some(backups) = change.backups(*application, service) {
+        let repeated = BackupOrder {
+            order: wanted.order,
+            by: wanted.by.clone(),
+            ..order.clone()
+        };
+        if repeated == *wanted {
+            return Ok(false);
+        }
+        let doing = wanted.in_words();
+        let why = format!("`{service}` is busy: {doing}. Try again when it has finished");
+        Err(reject(RejectionCode::Busy, why))
+    }
+}
+
+impl Transition<'_> {
+    /// Gives an order its number and its author, and makes it the present one.
+    pub(super) fn give_order(
+        &mut self,
+        id: ApplicationId,
+        service: &ServiceName,
+        order: BackupOrder,
+    ) {
+        let by = self.by.clone();
+        // Replaced data is kept under this number. A cluster that was recovered from an older copy must not reuse one.
+        let is_third = self.state.protocol >= ProtocolVersion::THIRD;
+        let least = if is_third { self.now().0 } else { 0 };
+        if let Some(backups) = self.backups(id, service) {
             backups.orders = backups.orders.saturating_add(1).max(least);
-            let order = backups.orders;
             backups.wanted = Some(BackupOrder {
-                order,
-                restore,
-                import,
-                moves: None,
-                adopts: None,
+                order: backups.orders,
                 by,
+                ..order
             });
         }
-        Ok(Outcome::Done)
     }
 }
 
@@ -192,24 +209,13 @@ impl LogCommand for NoteBackup {
         let application = change.state.applications.get(&self.application);
         let backups = application.and_then(|known| known.backups.get(&self.service));
         let wanted = backups.and_then(|backups| backups.wanted.as_ref());
-        let Some((moves, restores)) = wanted
-            .filter(|one| one.order == self.order)
-            .map(|one| (one.moves, one.restore.is_some()))
-        else {
+        let Some(wanted) = wanted.filter(|one| one.order == self.order) else {
             return self.give_up(change);
         };
-        if let Ok(Some((_, BackupLocation::Bucket { number, .. }))) = &self.outcome
-            && !change.state.buckets.known.contains_key(number)
-        {
-            return Err(stale("backups are now kept in another bucket"));
-        }
-        if let Ok(Some((content, BackupLocation::Pacemakers))) = &self.outcome
-            && change.state.package(&content.digest).is_none()
-        {
-            let why = format!("package {} is not in the store", content.digest);
-            return Err(reject(RejectionCode::PackageNotFound, why));
-        }
-        if let Ok(Some((_, place))) = &self.outcome {
+        let (moves, occasion) = (wanted.moves, wanted.occasion);
+        let restores = wanted.restore.is_some() && wanted.copy.is_none();
+        if let Ok(Some((content, place))) = &self.outcome {
+            change.state.check_stored(content, place)?;
             change.state.record_object(place);
         }
         if let Some(moves) = moves {
@@ -224,6 +230,9 @@ impl LogCommand for NoteBackup {
             return Ok(Outcome::Done);
         };
         backups.end_order(self, (now, protocol));
+        if let (Some(BackupOccasion::Deletion), Err(why)) = (occasion, &self.outcome) {
+            change.fail_deletion(self.application, &self.service, why);
+        }
         Ok(Outcome::Done)
     }
 }
@@ -266,53 +275,59 @@ impl BackupOrder {
 impl Backups {
     /// Records the outcome of the present order.
     fn end_order(&mut self, note: &NoteBackup, (now, protocol): (Timestamp, ProtocolVersion)) {
-        let wanted = self.wanted.take();
-        let task = wanted.as_ref().map(BackupOrder::task);
-        let adopts = wanted.as_ref().and_then(|wanted| wanted.adopts.as_ref());
-        let adopted = adopts.map(|object| object.at);
-        let has_replaced = wanted
-            .as_ref()
-            .is_some_and(|wanted| wanted.restore.is_some() || wanted.import.is_some());
-        let (by, restored) = wanted.map_or((None, None), |wanted| (wanted.by, wanted.restore));
+        let wanted = self.wanted.take().unwrap_or_default();
+        let is_third = protocol >= ProtocolVersion::THIRD;
         let failure = note.outcome.as_ref().err();
         self.ended = Some(EndedOrder {
             order: note.order,
             at: now,
             failure: failure.map(|why| head(why, MESSAGE_MAX_BYTES)),
-            task: task.filter(|_| protocol >= ProtocolVersion::THIRD),
+            task: is_third.then(|| wanted.task()),
         });
-        if let Some(restored) = restored
-            && matches!(restored.place, BackupLocation::Beside { .. })
-            && note.outcome.is_ok()
-        {
+        let Ok(stored) = note.outcome.clone() else {
+            return;
+        };
+        if let Some(restored) = wanted.restore.as_ref().filter(|one| !one.is_stored()) {
             // This data is now live.
             self.kept.retain(|kept| kept.number != restored.number);
         }
-        let is_stored = matches!(&note.outcome, Ok(Some((_, place))) if !matches!(place, BackupLocation::Beside { .. }));
-        if has_replaced && is_stored {
+        let Some((content, place)) = stored else {
+            return;
+        };
+        let has_replaced = wanted.restore.is_some() || wanted.import.is_some();
+        let is_temporary = has_replaced || wanted.occasion.is_some();
+        let adopted = wanted.adopts.map(|object| object.at);
+        let backup = Backup {
+            by: wanted.by,
+            restored_size: note.restored_size,
+            expires: (is_temporary && is_third).then(|| now.after(REPLACED_DATA_KEPT)),
+            occasion: wanted.occasion,
+            copy: wanted.copy,
+            ..Backup::new(adopted.unwrap_or(now), content, place)
+        };
+        if has_replaced && backup.is_stored() {
             // The import was copied from its place next to the live data.
             self.discarded.insert(note.order);
         }
-        if let Ok(Some((content, place))) = &note.outcome {
-            self.last = self.last.saturating_add(1);
-            let newer = self.kept.iter().rev();
-            let newer = newer.take_while(|other| adopted.is_some_and(|at| at < other.at));
-            let position = self.kept.len().saturating_sub(newer.count());
-            let backup = Backup {
-                number: self.last,
-                at: adopted.unwrap_or(now),
-                content: content.clone(),
-                place: place.clone(),
-                by,
-                restored_size: note.restored_size,
-                expires: (has_replaced && protocol >= ProtocolVersion::THIRD)
-                    .then(|| now.after(REPLACED_DATA_KEPT)),
-            };
-            self.kept.insert(position, backup);
-            if adopted.is_none() {
-                self.prune(protocol);
-            }
+        self.add(backup);
+        if adopted.is_none() {
+            self.prune(protocol);
         }
+    }
+
+    /// Numbers a backup, and adds it.
+    pub(super) fn add(&mut self, backup: Backup) {
+        self.last = self.last.saturating_add(1);
+        // Only a backup that is older than the order that adds it, such as an adopted object, can precede others.
+        let is_older = self
+            .ended
+            .as_ref()
+            .is_some_and(|ended| backup.at < ended.at);
+        let newer = self.kept.iter().rev();
+        let newer = newer.take_while(|other| is_older && backup.at < other.at);
+        let position = self.kept.len().saturating_sub(newer.count());
+        let number = self.last;
+        self.kept.insert(position, Backup { number, ..backup });
     }
 }
 
@@ -332,6 +347,49 @@ impl State {
         all.collect()
     }
 
+    /// Refuses bytes that are no longer where they were written.
+    pub(super) fn check_stored(
+        &self,
+        content: &PackageReference,
+        place: &BackupLocation,
+    ) -> Result<(), Rejection> {
+        match place {
+            BackupLocation::Bucket { number, .. } if !self.buckets.known.contains_key(number) => {
+                Err(stale("backups are now kept in another bucket"))
+            }
+            BackupLocation::Pacemakers if self.package(&content.digest).is_none() => {
+                let why = format!("package {} is not in the store", content.digest);
+                Err(reject(RejectionCode::PackageNotFound, why))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses a service whose files are being moved.
+    pub(super) fn check_not_moving(
+        &self,
+        application: &Application,
+        service: &ServiceName,
+    ) -> Result<(), Rejection> {
+        if !self.is_moving(application, service) {
+            return Ok(());
+        }
+        let why =
+            format!("`{service}` is being moved to another machine: wait until it has finished");
+        Err(reject(RejectionCode::Busy, why))
+    }
+
+    /// The kind of an application's service with this name.
+    pub(super) fn kind_by_name(
+        &self,
+        application: &Application,
+        name: &ServiceName,
+    ) -> Option<PluginName> {
+        let mut services = application.services.iter();
+        let service = services.find(|one| one.name == *name)?;
+        self.kind_of(application.id, service)
+    }
+
     /// A backup of another service, if it is of the same kind.
     fn backup_of_other(
         &self,
@@ -340,13 +398,11 @@ impl State {
         of: &Serves,
         number: Option<u64>,
     ) -> Result<Backup, Rejection> {
-        let kind = |application: &Application, name: &ServiceName| {
-            let mut services = application.services.iter();
-            let service = services.find(|one| one.name == *name)?;
-            self.kind_of(application.id, service)
-        };
         let other = self.find_application(of.application)?;
-        let kinds = [kind(application, service), kind(other, &of.service)];
+        let kinds = [
+            self.kind_by_name(application, service),
+            self.kind_by_name(other, &of.service),
+        ];
         if kinds[0].is_none() || kinds[0] != kinds[1] {
             let why = format!(
                 "`{service}` of `{}` and `{}` of `{}` are not services of the same kind",
@@ -354,15 +410,25 @@ impl State {
             );
             return Err(reject(RejectionCode::Invalid, why));
         }
-        let backup = self.backup(of.application, &of.service, number)?;
-        if matches!(backup.place, BackupLocation::Beside { .. }) {
-            let why = format!(
-                "backup {} is data that a restore replaced, which can only be restored where it is",
-                backup.number
-            );
-            return Err(reject(RejectionCode::Invalid, why));
+        self.stored_backup(of.application, &of.service, number)
+    }
+
+    /// A backup that can be restored in another place than where it is.
+    pub(super) fn stored_backup(
+        &self,
+        application: ApplicationId,
+        service: &ServiceName,
+        number: Option<u64>,
+    ) -> Result<Backup, Rejection> {
+        let backup = self.backup(application, service, number)?;
+        if backup.is_stored() {
+            return Ok(backup);
         }
-        Ok(backup)
+        let why = format!(
+            "backup {} is next to the live data, and can only be restored in its place",
+            backup.number
+        );
+        Err(reject(RejectionCode::Invalid, why))
     }
 }
 

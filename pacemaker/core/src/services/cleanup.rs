@@ -61,6 +61,38 @@ pub struct RecordCleanup {
     pub task: CleanupKind,
 }
 
+impl DeleteService {
+    /// Checks that the service may be deleted, and returns its application.
+    ///
+    /// # Errors
+    /// If there is no such service, or it is in use.
+    pub fn check<'a>(&self, state: &'a State) -> Result<&'a Application, Rejection> {
+        let application = state.find_application(self.application)?;
+        check_idle(application)?;
+        let is_it = |one: &ServiceSpec| one.name == self.service;
+        if !application.attached.iter().any(is_it) {
+            check_service(application, &self.service)?;
+        }
+        state.check_unborrowed(application, Some(&self.service))?;
+        let warm = application.warm.map(|warm| warm.version);
+        let is_in_use = |version: &&Version| {
+            let mut services = version.spec.services.iter();
+            let mut instances = state.instances_of(version);
+            let is_known = [application.current, warm].contains(&Some(version.number));
+            services.any(|one| one.name == self.service)
+                && (is_known || instances.any(|one| !has_no_process(one.seen.state)))
+        };
+        if let Some(version) = application.versions.values().find(is_in_use) {
+            let why = format!(
+                "version {} of `{}` uses `{}`: deploy a version without it first, or use `pm service detach`. The previous version runs for a while longer",
+                version.number, application.name, self.service
+            );
+            return Err(reject(RejectionCode::Busy, why));
+        }
+        Ok(application)
+    }
+}
+
 impl LogCommand for DeleteService {
     fn needs(&self) -> Option<Feature> {
         Some(Feature::SECOND)
@@ -74,32 +106,10 @@ impl LogCommand for DeleteService {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let application = change.state.find_application(self.application)?;
-        check_idle(application)?;
-        let is_it = |one: &ServiceSpec| one.name == self.service;
-        if !application.attached.iter().any(is_it) {
-            check_service(application, &self.service)?;
-        }
-        change
-            .state
-            .check_unborrowed(application, Some(&self.service))?;
-        let warm = application.warm.map(|warm| warm.version);
-        let is_in_use = |version: &&Version| {
-            let mut services = version.spec.services.iter();
-            let mut instances = change.state.instances_of(version);
-            let is_known = [application.current, warm].contains(&Some(version.number));
-            services.any(|one| one.name == self.service)
-                && (is_known || instances.any(|one| !has_no_process(one.seen.state)))
-        };
-        if let Some(version) = application.versions.values().find(is_in_use) {
-            let why = format!(
-                "version {} of `{}` uses `{}`: deploy a version without it first, or use `pm service detach`. The previous version runs for a while longer",
-                version.number, application.name, self.service
-            );
-            return Err(reject(RejectionCode::Busy, why));
-        }
+        let application = self.check(change.state)?;
         let mut services = application.services.iter();
         let has_directory = services.any(|one| one.name == self.service && one.is_directory());
+        change.keep_final_backups(self.application, |name| *name == self.service);
         if let Some(application) = change.application(self.application) {
             let (gone, kept) = std::mem::take(&mut application.services)
                 .into_iter()

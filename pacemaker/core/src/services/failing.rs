@@ -19,7 +19,7 @@ impl State {
         let application = self.applications.get(&application);
         let services = application.into_iter().flat_map(|one| &one.backups);
         let failing = services.filter_map(|(service, backups)| {
-            let (at, failure) = backups.trouble(now)?;
+            let (at, failure) = backups.trouble(self.schedule_of(application?, service), now)?;
             Some(FailingBackup {
                 service: service.clone(),
                 at,
@@ -47,15 +47,26 @@ impl State {
 }
 
 impl Backups {
-    /// When and why the last backup failed; or, if one is overdue, when the last one was made.
-    fn trouble(&self, now: Timestamp) -> Option<(Timestamp, Option<String>)> {
+    /// When and why the last backup or its test failed; or, if one is overdue, when the last one was made.
+    fn trouble(
+        &self,
+        plan: Option<BackupPlan>,
+        now: Timestamp,
+    ) -> Option<(Timestamp, Option<String>)> {
         let ended = self.ended.as_ref();
         let failed = ended.filter(|ended| ended.task == Some(OrderView::BackUp));
         if let Some((failed, why)) = failed.and_then(|ended| Some((ended, ended.failure.clone()?)))
         {
             return Some((failed.at, Some(why)));
         }
-        let (plan, last) = self.plan.zip(self.made().next_back())?;
+        if let Some(test) = self.failed_test() {
+            let why = test.failure.as_deref().unwrap_or_default();
+            return Some((
+                test.at,
+                Some(format!("it could not be restored in a test: {why}")),
+            ));
+        }
+        let (plan, last) = plan.zip(self.made().next_back())?;
         // Backups of large services take hours.
         let latest = last
             .at

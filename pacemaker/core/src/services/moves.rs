@@ -119,15 +119,13 @@ impl LogCommand for MoveFiles {
             backups.orders = backups.orders.saturating_add(1);
             backups.wanted = Some(BackupOrder {
                 order: backups.orders,
-                restore: None,
-                import: None,
                 moves: Some(Move {
                     from,
                     to: self.node,
                     has_arrived: false,
                 }),
-                adopts: None,
                 by,
+                ..BackupOrder::default()
             });
         }
         Ok(Outcome::Done)
@@ -291,15 +289,7 @@ impl NoteBackup {
         });
         match &self.outcome {
             Ok(Some((content, place))) => change.bring_files(id, moves.to, |wanted| {
-                wanted.restore = Some(Backup {
-                    number: 0,
-                    at: now,
-                    content: content.clone(),
-                    place: place.clone(),
-                    by: None,
-                    restored_size: None,
-                    expires: None,
-                });
+                wanted.restore = Some(Backup::new(now, content.clone(), place.clone()));
             }),
             Ok(None) => {}
             Err(_) if stays => {}

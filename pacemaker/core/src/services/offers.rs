@@ -13,6 +13,7 @@ use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::services::{Offer, Offers};
+use crate::services::final_backups::FINAL_BACKUP_STEP;
 use crate::state::State;
 use crate::text::check_text;
 use crate::transition::Transition;
@@ -244,7 +245,9 @@ impl State {
             let versions = application.versions.values();
             let mut wanted = versions.flat_map(|version| &version.spec.services);
             let is_going = self.running_job(application).is_some_and(|record| {
-                record.job.kind == JobKind::Delete && record.step() == Some(StepName::Services)
+                let needs_server =
+                    matches!(record.step(), Some(FINAL_BACKUP_STEP | StepName::Services));
+                record.job.kind == JobKind::Delete && needs_server
             });
             !is_going && (application.services.iter().any(is_of_it) || wanted.any(is_of_it))
         };

@@ -68,22 +68,17 @@ impl State {
     /// Replaced data that has been kept long enough.
     #[must_use]
     pub fn expired_backups(&self, now: Timestamp) -> Vec<DeleteBackup> {
-        let all = self.applications.values().flat_map(|application| {
-            application
-                .backups
-                .iter()
-                .flat_map(move |(service, backups)| {
-                    let expired = backups
-                        .kept
-                        .iter()
-                        .filter(move |backup| backup.expires.is_some_and(|at| at <= now));
-                    expired.map(|backup| DeleteBackup {
-                        application: application.id,
-                        service: service.clone(),
-                        number: backup.number,
-                    })
+        let all = self
+            .all_backups()
+            .flat_map(|(application, service, backups)| {
+                let kept = backups.kept.iter();
+                let expired = kept.filter(|backup| backup.expires.is_some_and(|at| at <= now));
+                expired.map(|backup| DeleteBackup {
+                    application: application.id,
+                    service: service.clone(),
+                    number: backup.number,
                 })
-        });
+            });
         all.collect()
     }
 

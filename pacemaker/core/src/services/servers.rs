@@ -202,7 +202,7 @@ impl LogCommand for RemoveServer {
             None => {}
         }
         check_busy(change.state.find_application(id)?)?;
-        DeleteApplication { application: id }.begin(change)
+        DeleteApplication { application: id }.begin(change, None)
     }
 }
 

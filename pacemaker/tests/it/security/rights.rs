@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use common::api::tokens::CreateToken;
 use common::api::{
-    applications, buckets, certificates, changes, cluster, crons, domains, git, imports, instances,
-    jobs, nodes, offers, packages, people, repositories, routes, runs, runtimes, services,
-    sessions, settings, statistics, tokens, why, workspaces,
+    applications, backups, buckets, certificates, changes, cluster, crons, domains, git, imports,
+    instances, jobs, nodes, offers, packages, people, repositories, routes, runs, runtimes,
+    services, sessions, settings, statistics, tokens, why, workspaces,
 };
 use common::digest::Digest;
 use common::id::{NodeId, WorkspaceStub};
@@ -105,6 +105,18 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("post", services::RESTORE.path, User(Developer)),
     ("get", services::DOWNLOAD.path, User(Developer)),
     ("delete", services::DELETE_BACKUP.path, User(Developer)),
+    ("post", backups::TEMPORARY.path, User(Developer)),
+    ("post", backups::UPLOAD.path, User(Developer)),
+    (
+        "post",
+        services::REMOVE_WITHOUT_BACKUP.path,
+        User(Developer),
+    ),
+    (
+        "post",
+        applications::DELETE_WITHOUT_BACKUP.path,
+        User(Operator),
+    ),
     ("post", imports::BEGIN.path, User(Developer)),
     ("post", imports::FINISH.path, User(Developer)),
     ("delete", imports::ABANDON.path, User(Developer)),

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! uploads/                       live
-//! @replaced/uploads/7            replaced by restore 7
+//! @replaced/uploads/7            replaced by restore 7, or the copy that it made
 //! @replaced/uploads/8.partial    restore 8 is unpacking a backup
 //! @replaced/uploads/8.new        the backup is complete, and the live files move to `8.old`
 //! @replaced/uploads/8.entering   `8.old` has all of them, and the backup moves into the live directory
@@ -103,18 +103,41 @@ impl KeptFiles {
     ) -> Result<(), CommandError> {
         let [new, entering] = [NEW, ENTERING].map(|state| self.state(number, state));
         if !self.kept(number).exists() && !new.exists() && !entering.exists() {
-            let partial = self.state(number, PARTIAL);
-            remove_if_present(&partial).map_err(not_replaced)?;
-            fs::create_dir(&partial).map_err(not_replaced)?;
-            if let Err(error) = fill(&partial) {
-                // The first error is the one to report.
-                remove_if_present(&partial).unwrap_or_default();
-                return Err(error);
-            }
-            let complete = sync(&self.replaced).and_then(|()| fs::rename(&partial, &new));
-            complete.map_err(not_replaced)?;
+            self.fill(number, &new, fill)?;
         }
         self.enter(number).map_err(not_replaced)
+    }
+
+    /// Keeps the files that `fill` puts into an empty directory under a number, and leaves the live ones alone.
+    pub(super) fn load(
+        &self,
+        number: u64,
+        fill: impl FnOnce(&Path) -> Result<(), CommandError>,
+    ) -> Result<(), CommandError> {
+        let kept = self.kept(number);
+        if !kept.exists() {
+            self.fill(number, &kept, fill)?;
+        }
+        sync(&self.replaced).map_err(not_replaced)
+    }
+
+    /// Lets `fill` use an empty directory, which is renamed to `target` when it is complete.
+    fn fill(
+        &self,
+        number: u64,
+        target: &Path,
+        fill: impl FnOnce(&Path) -> Result<(), CommandError>,
+    ) -> Result<(), CommandError> {
+        let partial = self.state(number, PARTIAL);
+        remove_if_present(&partial).map_err(not_replaced)?;
+        fs::create_dir(&partial).map_err(not_replaced)?;
+        if let Err(error) = fill(&partial) {
+            // The first error is the one to report.
+            remove_if_present(&partial).unwrap_or_default();
+            return Err(error);
+        }
+        let complete = sync(&self.replaced).and_then(|()| fs::rename(&partial, target));
+        complete.map_err(not_replaced)
     }
 
     /// Like [`restore`](Self::restore), but deletes the old files.

@@ -66,8 +66,9 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
             section .card {
                 h2 { "Delete " (name) }
                 p { "This stops all versions"
-                    @if !services.is_empty() { " and deletes the data and backups of these services: " b { (services.join(", ")) } }
-                    ". You cannot undo this." }
+                    @if !services.is_empty() { " and deletes the data of these services: " b { (services.join(", ")) } }
+                    ". You cannot undo this."
+                    @if !services.is_empty() { " A final backup of each database and directory is kept for a week." } }
                 form .inline method="post" action=(shown.path("/delete")) {
                     label { "Type its name" input name="name" autocomplete="off" autocapitalize="none" spellcheck="false" required; }
                     button .danger { "Delete " (name) }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::routing::post;
 use common::api::applications::ServiceView;
+use common::api::backups::{TestDepth, TestRestore};
 use common::api::services::{
     BACK_UP, BackupPlan, DETACH, EndedOrder, MOVE, MoveRequest, OrderView, PLAN, PlanRequest,
     REMOVE, RESTORE, ROTATE, RestoreRequest, SIZES,
@@ -112,13 +113,14 @@ fn card(shown: &Shown, service: &ServiceView, size: Option<&u64>, nodes: &[NodeE
                 }
             }
             (order(service))
+            @for test in &service.tests { (test_restore(test)) }
             @if !service.backups.is_empty() {
                 table .rows { tbody { @for backup in &service.backups {
                     tr {
                         th scope="row" {
                             "Backup " (backup.number)
                             @if let Some(expires) = backup.expires {
-                                " " span .hint { "data from before a restore, expires " (time(expires)) }
+                                " " span .hint { (backup.origin()) ", expires " (time(expires)) }
                             }
                         }
                         td { (time(backup.at)) } td { (bytes(backup.size)) }
@@ -180,7 +182,7 @@ fn more(service: &ServiceView, path: &impl Fn(&str) -> String, nodes: &[NodeEntr
                 }
             } @else {
                 form .inline method="post" action=(path("delete")) {
-                    label { "To delete its data and backups, type its name"
+                    label { "To delete its data and all but a final backup, type its name"
                         input name="name" autocomplete="off" autocapitalize="none" spellcheck="false" required; }
                     button .danger { "Delete data" }
                 }
@@ -208,6 +210,23 @@ fn order(service: &ServiceView) -> Markup {
             (None, Some(EndedOrder { failure: Some(failure), .. })) => p .trouble { (sentence(failure)) },
             (None, Some(ended)) => p .hint { "Last backup, restore or move: " (time(ended.at)) },
             (None, None) => {},
+        }
+    }
+}
+
+fn test_restore(test: &TestRestore) -> Markup {
+    let what = match test.depth {
+        TestDepth::Schema => "Test restore of the schema of backup",
+        TestDepth::Full => "Test restore of backup",
+    };
+    html! {
+        @if let Some(why) = &test.failure {
+            p .trouble { (what) " " (test.backup) " failed " (time(test.at)) ": " (why) }
+        } @else {
+            p .hint {
+                (what) " " (test.backup) " succeeded " (time(test.at))
+                @if let Some(contents) = &test.contents { ": " (contents) }
+            }
         }
     }
 }

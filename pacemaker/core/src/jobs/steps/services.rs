@@ -28,6 +28,25 @@ impl Meaning for Provide {
     }
 }
 
+/// Waits until each service of an application that is about to be deleted has a final backup.
+pub(crate) struct BackUp;
+
+impl Meaning for BackUp {
+    fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
+        change.order_final_backups(target.application);
+    }
+
+    fn is_met(&self, work: &Work<'_>) -> bool {
+        work.application.awaited_backups().next().is_none()
+    }
+
+    fn waits(&self, work: &Work<'_>, _: &Sightings) -> Vec<String> {
+        let services = work.application.awaited_backups();
+        let waits = services.map(|service| format!("a final backup of `{service}` is being made"));
+        waits.collect()
+    }
+}
+
 /// Waits until all services of a deleted application are removed.
 pub(crate) struct Remove;
 

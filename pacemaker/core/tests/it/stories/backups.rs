@@ -7,8 +7,8 @@ use common::id::{ApplicationId, ApplicationName, ServiceName};
 use common::protocol::ProtocolVersion;
 use common::time::Span;
 use pacemaker_core::command::{
-    AdoptProtocol, Command, CommitPackage, DeleteBackup, NoteBackup, OrderBackup, PlanBackups,
-    RecordCleanup, RejectionCode,
+    AdoptProtocol, Command, CommitPackage, DeleteBackup, NoteBackup, OrderBackup, Outcome,
+    PlanBackups, RecordCleanup, Rejection, RejectionCode,
 };
 use pacemaker_core::services::{BackupTask, CleanupKind};
 
@@ -19,39 +19,46 @@ use pacemaker_core::records::services::Serves;
 
 use super::files::{deploy, deploy_spec, with_files};
 
-const WEEK: Span = Span::seconds(7 * 24 * 3_600);
+pub(super) const WEEK: Span = Span::seconds(7 * 24 * 3_600);
 
 /// An application with a directory, whose backups pacemakers keep.
-fn world(seed: u64) -> World {
+pub(super) fn world(seed: u64) -> World {
     let mut world = World::new(seed, 1);
     let job = deploy(&mut world);
     world.finish(job);
     world
 }
 
-fn service() -> ServiceName {
+pub(super) fn service() -> ServiceName {
     with_files().services[0].name.clone()
 }
 
 /// Orders something; a person, or a plan when there is none.
-fn order(world: &mut World, task: BackupTask, by: Option<&str>) -> u64 {
+pub(super) fn order(world: &mut World, task: BackupTask, by: Option<&str>) -> u64 {
     let command = Command::OrderBackup(OrderBackup {
         application: ApplicationId(1),
         service: service(),
         task,
         of: None,
     });
-    let key = format!("{}", world.now.0);
+    apply_as(world, command, by).unwrap();
+    world.state.wanted_backups()[0].order.order
+}
+
+pub(super) fn apply_as(
+    world: &mut World,
+    command: Command,
+    by: Option<&str>,
+) -> Result<Outcome, Rejection> {
+    let key = format!("{}", world.state.applied());
     let author = |name: &str| Author {
         name: name.to_owned(),
         address: None,
     };
-    let command = command.with_key(key).with_author(by.map(author));
-    world.apply(&command).unwrap();
-    world.state.wanted_backups()[0].order.order
+    world.apply(&command.with_key(key).with_author(by.map(author)))
 }
 
-fn note(world: &mut World, order: u64, outcome: Result<Option<BackupLocation>, String>) {
+pub(super) fn note(world: &mut World, order: u64, outcome: Result<Option<BackupLocation>, String>) {
     let content = PackageReference {
         digest: Digest::of(b"content"),
         size: 7,
@@ -72,7 +79,7 @@ fn note(world: &mut World, order: u64, outcome: Result<Option<BackupLocation>, S
     world.run_for(1_000);
 }
 
-fn back_up(world: &mut World, by: Option<&str>) {
+pub(super) fn back_up(world: &mut World, by: Option<&str>) {
     let order = order(world, BackupTask::Make, by);
     note(world, order, Ok(Some(BackupLocation::Pacemakers)));
 }
@@ -89,7 +96,7 @@ fn restore(world: &mut World, number: Option<u64>) -> u64 {
 }
 
 /// The numbers of all backups, as people see them.
-fn numbers(world: &World) -> Vec<u64> {
+pub(super) fn numbers(world: &World) -> Vec<u64> {
     let backups = world.state.backups_of(ApplicationId(1), &service());
     let kept = backups.iter().flat_map(|backups| &backups.kept);
     kept.map(|backup| backup.number).collect()

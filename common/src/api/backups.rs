@@ -1,0 +1,111 @@
+//! Backups that are kept for a week instead of by a schedule, and test restores.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::services::OrderAccepted;
+use super::{Endpoint, Json, NoQuery, Octets};
+use crate::id::{ApplicationId, ServiceName};
+use crate::rights::UserRole;
+use crate::time::{Span, Timestamp};
+
+type Service = (ApplicationId, ServiceName);
+
+/// Make a backup that is kept for a week.
+pub const TEMPORARY: Endpoint<Service, NoQuery, Json<TemporaryRequest>, Json<OrderAccepted>> =
+    Endpoint::post(
+        "/v1/applications/{application}/services/{service}/temporary-backups",
+        "back the service up",
+        "Make a backup that is kept for a week and displaces no other; `services` of the application shows when it is complete",
+    )
+    .answers(202)
+    .role(UserRole::Developer);
+
+/// Store a file as a backup for a week.
+pub const UPLOAD: Endpoint<Service, NoQuery, Octets, Json<BackupUploaded>> = Endpoint::post(
+    "/v1/applications/{application}/services/{service}/uploads",
+    "upload the backup",
+    "Store a downloaded backup or an export as a backup of a service for a week, so that it can be restored",
+)
+.waits()
+.key(false)
+.role(UserRole::Developer);
+
+/// Why a backup was made that is kept for a week.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum BackupOccasion {
+    /// An import followed.
+    Import,
+    /// The service or its application was deleted.
+    Deletion,
+    /// The data was cloned into another application.
+    Clone,
+    /// A user uploaded it.
+    Upload,
+}
+
+/// A request for a backup that is kept for a week.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TemporaryRequest {
+    /// Why it is made.
+    pub occasion: BackupOccasion,
+}
+
+/// The backup that an upload has become.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BackupUploaded {
+    /// The backup's number within the service.
+    pub number: u64,
+}
+
+/// How much of a backup a test restores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum TestDepth {
+    /// The whole backup is read, but no rows are loaded.
+    Schema,
+    /// Everything.
+    Full,
+}
+
+/// The result of restoring a backup into an empty place, which was then removed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TestRestore {
+    /// The number of the backup.
+    pub backup: u64,
+    /// How much of it was restored.
+    pub depth: TestDepth,
+    /// When the test ended.
+    pub at: Timestamp,
+    /// How long it took, in milliseconds.
+    pub took: Span,
+    /// What the restored copy contained, such as `12 tables, 3401 rows`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub contents: Option<String>,
+    /// Why it failed; omitted if it succeeded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+}
+
+impl TestRestore {
+    /// The result as a sentence without a period: `test restore succeeded 6 hours ago, in 41 s (backup 3: 2 files)`.
+    #[must_use]
+    pub fn in_words(&self, now: Timestamp) -> String {
+        let what = match self.depth {
+            TestDepth::Schema => "test restore of the schema",
+            TestDepth::Full => "test restore",
+        };
+        let (ago, backup) = (now.since(self.at).rounded(), self.backup);
+        if let Some(why) = &self.failure {
+            return format!("{what} failed {ago} ago (backup {backup}): {why}");
+        }
+        let contents = self.contents.as_ref().map(|text| format!(": {text}"));
+        format!(
+            "{what} succeeded {ago} ago, in {} s (backup {backup}{})",
+            self.took.0.div_ceil(1_000),
+            contents.unwrap_or_default()
+        )
+    }
+}

@@ -1,0 +1,229 @@
+//! Backups that users did not have to think of, their test restores, and copies next to the live data.
+
+use std::fs;
+
+use anyhow::{Context as _, Result};
+use integration::{DevProcess, eventually};
+use serde_json::Value;
+
+use super::{MYSQL, POSTGRES, application, piped, servers};
+use crate::support::deploy;
+
+/// How a user writes and reads a kind of service with `pm service shell`.
+struct ServiceKind {
+    plugin: &'static str,
+    /// Stores the word `first`.
+    create: &'static str,
+    /// Replaces the word with `WORD`.
+    write: &'static str,
+    read: &'static str,
+    /// What a test restore finds.
+    contents: &'static str,
+}
+
+const POSTGRESQL: ServiceKind = ServiceKind {
+    plugin: POSTGRES,
+    create: "CREATE TABLE notes (word text); INSERT INTO notes VALUES ('first'); \
+             CREATE VIEW words AS SELECT concat('<', word, '>') AS word FROM notes;",
+    write: "UPDATE notes SET word = 'WORD';",
+    read: "SELECT word FROM words;",
+    contents: "1 table, 1 row",
+};
+const MARIADB: ServiceKind = ServiceKind {
+    plugin: MYSQL,
+    ..POSTGRESQL
+};
+const DIRECTORY: ServiceKind = ServiceKind {
+    plugin: "paasmaker.service.filesystem",
+    create: "mkdir notes; echo '<first>' > notes/word",
+    write: "echo '<WORD>' > notes/word",
+    read: "cat notes/word",
+    contents: "1 file",
+};
+
+/// Runs `pm`, which must succeed, and returns all its output.
+async fn pm(dev: &DevProcess, words: &str) -> Result<String> {
+    let output = dev
+        .pm(&words.split(' ').collect::<Vec<_>>())
+        .await?
+        .success()?;
+    Ok(output.stdout + &output.stderr)
+}
+
+/// Types something into `pm service shell TARGET`.
+async fn shell(dev: &DevProcess, target: &str, input: &str) -> Result<String> {
+    fs::write(dev.directory().join("typed"), format!("{input}\n"))?;
+    let words: Vec<&str> = ["service", "shell"]
+        .into_iter()
+        .chain(target.split(' '))
+        .collect();
+    piped(dev, &words, Some("typed"), "answer").await?;
+    Ok(fs::read_to_string(dev.directory().join("answer"))?)
+}
+
+impl ServiceKind {
+    async fn word(&self, dev: &DevProcess, target: &str) -> Result<String> {
+        let answer = shell(dev, target, self.read).await?;
+        let word = answer.split(['<', '>']).nth(1);
+        Ok(word
+            .with_context(|| format!("no word in: {answer}"))?
+            .to_owned())
+    }
+
+    async fn set(&self, dev: &DevProcess, target: &str, word: &str) -> Result<()> {
+        shell(dev, target, &self.write.replace("WORD", word))
+            .await
+            .map(|_| ())
+    }
+}
+
+/// Waits until a backup of an application has been tested, and returns the result.
+pub(crate) async fn tested(dev: &DevProcess, application: &str, backup: u64) -> Result<Value> {
+    eventually("the backup is tested", || async {
+        let shown = pm(dev, &format!("service show {application} db --format json"))
+            .await
+            .ok()?;
+        let test = serde_json::from_str::<Value>(&shown).ok()?["tests"][0].clone();
+        (test["backup"] == backup).then_some(test)
+    })
+    .await
+}
+
+async fn data_survives_mistakes(dev: &DevProcess, kind: &ServiceKind) -> Result<()> {
+    let shop = application("shop", kind.plugin, "true")?;
+    deploy(dev, &shop).await?;
+    shell(dev, "shop db", kind.create).await?;
+    pm(dev, "service backup shop").await?;
+    assert_eq!(tested(dev, "shop", 1).await?["contents"], kind.contents);
+    let shown = pm(dev, "service show shop").await?;
+    assert!(shown.contains("every 24 h, the last 7 are kept"), "{shown}");
+    assert!(shown.contains("test restore succeeded"), "{shown}");
+
+    // A copy can be inspected and repaired before it becomes live.
+    kind.set(dev, "shop db", "live").await?;
+    pm(dev, "service restore shop --into check").await?;
+    assert_eq!(kind.word(dev, "shop check").await?, "first");
+    kind.set(dev, "shop check", "repaired").await?;
+    assert_eq!(kind.word(dev, "shop db").await?, "live");
+    pm(dev, "service restore shop --swap --yes").await?;
+    assert_eq!(kind.word(dev, "shop db").await?, "repaired");
+
+    // A clone goes to another workspace, and a downloaded backup comes back from its file.
+    pm(dev, "workspace create test").await?;
+    pm(
+        dev,
+        &format!("deploy {} --workspace test", shop.argument()?),
+    )
+    .await?;
+    pm(dev, "service clone shop test/shop --yes").await?;
+    assert_eq!(
+        kind.word(dev, "shop db --workspace test").await?,
+        "repaired"
+    );
+    piped(
+        dev,
+        &["service", "backup", "shop", "--download", "1"],
+        None,
+        "1.gz",
+    )
+    .await?;
+    let file = dev.directory().join("1.gz");
+    let restore = format!(
+        "service restore shop --workspace test --yes --file {}",
+        file.display()
+    );
+    pm(dev, &restore).await?;
+    assert_eq!(kind.word(dev, "shop db --workspace test").await?, "first");
+
+    // A deletion is undone by deploying and restoring.
+    let deleted = pm(dev, "delete shop --yes").await?;
+    assert!(
+        deleted.contains("A final backup of `db` is kept for a week"),
+        "{deleted}"
+    );
+    deploy(dev, &shop).await?;
+    pm(dev, "service restore shop db --yes").await?;
+    assert_eq!(kind.word(dev, "shop db").await?, "repaired");
+    Ok(())
+}
+
+#[tokio::test]
+async fn directory_survives_mistakes() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    data_survives_mistakes(&dev, &DIRECTORY).await?;
+    dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn mariadb_survives_mistakes() -> Result<()> {
+    let Some(server) = servers::mariadb().await? else {
+        return Ok(());
+    };
+    let dev = DevProcess::start().await?;
+    server.offer(&dev, MYSQL, "admin").await?;
+    data_survives_mistakes(&dev, &MARIADB).await?;
+    dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn postgres_survives_mistakes() -> Result<()> {
+    let Some(server) = servers::postgres().await? else {
+        return Ok(());
+    };
+    let dev = DevProcess::start().await?;
+    server.offer(&dev, POSTGRES, "admin").await?;
+    data_survives_mistakes(&dev, &POSTGRESQL).await?;
+
+    fs::write(
+        dev.directory().join("drop.sql"),
+        "DROP TABLE notes CASCADE;\n",
+    )?;
+    piped(
+        &dev,
+        &["service", "import", "shop"],
+        Some("drop.sql"),
+        "said",
+    )
+    .await?;
+    let shown: Value = serde_json::from_str(&pm(&dev, "service show shop --format json").await?)?;
+    assert_eq!(shown["backups"][0]["occasion"], "import");
+    pm(
+        &dev,
+        &format!(
+            "service restore shop --yes --backup {}",
+            shown["backups"][0]["number"]
+        ),
+    )
+    .await?;
+    assert_eq!(POSTGRESQL.word(&dev, "shop db").await?, "repaired");
+    dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn backup_that_cannot_be_restored_is_reported() -> Result<()> {
+    if !servers::has_postgres()? {
+        return Ok(());
+    }
+    let dev = DevProcess::start().await?;
+    deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
+    // The row was valid when it was written, but would be refused now.
+    let broken = "CREATE FUNCTION valid(a int) RETURNS bool AS 'SELECT true' LANGUAGE sql; \
+        CREATE TABLE notes (a int CHECK (valid(a))); INSERT INTO notes VALUES (1); \
+        CREATE OR REPLACE FUNCTION valid(a int) RETURNS bool AS 'SELECT false' LANGUAGE sql;";
+    shell(&dev, "shop db", broken).await?;
+
+    pm(&dev, "service backup shop").await?;
+
+    let failure = tested(&dev, "shop", 1).await?["failure"].to_string();
+    assert!(failure.contains("notes_a_check"), "{failure}");
+    let status = pm(&dev, "status shop").await?;
+    assert!(
+        status.contains("could not be restored in a test"),
+        "{status}"
+    );
+    dev.passed();
+    Ok(())
+}

@@ -1,0 +1,93 @@
+//! Copies: a backup is restored next to the live data under a name, to be inspected and perhaps made live.
+//!
+//! This is the first half of a restore. The copy is listed as one more backup for a week, and restoring that is the
+//! second half.
+
+use common::id::{ApplicationId, ServiceName};
+use common::manifest::service::{Copies, copies};
+use serde::{Deserialize, Serialize};
+
+use crate::limits::COPIES_MAX;
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::backups::BackupOrder;
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::state::State;
+use crate::transition::Transition;
+
+/// Orders a copy of a backup next to the live data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyBackup {
+    /// The application that owns the service.
+    pub application: ApplicationId,
+    /// The service.
+    pub service: ServiceName,
+    /// The number of the backup; the latest if none is given.
+    pub backup: Option<u64>,
+    /// The name of the copy.
+    pub name: ServiceName,
+}
+
+impl LogCommand for CopyBackup {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::TEMPORARY_BACKUPS)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        let text = format!(
+            "restored a backup of `{}` as the copy `{}`",
+            self.service, self.name
+        );
+        Some(AuditNote::application(self.application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (state, service) = (&*change.state, &self.service);
+        let application = state.find_application(self.application)?;
+        state.check_backed_up(application, service)?;
+        state.check_not_moving(application, service)?;
+        state.check_not_lost(application, service)?;
+        self.check_possible(state)?;
+        let order = BackupOrder {
+            restore: Some(state.stored_backup(self.application, service, self.backup)?),
+            copy: Some(self.name.clone()),
+            ..BackupOrder::default()
+        };
+        if application.is_new_order(service, &order)? {
+            change.give_order(self.application, service, order);
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl CopyBackup {
+    /// A copy is opened like a service, so its name must be unique among both.
+    fn check_possible(&self, state: &State) -> Result<(), Rejection> {
+        let (name, service) = (&self.name, &self.service);
+        let application = state.find_application(self.application)?;
+        let kind = state.kind_by_name(application, service);
+        let all = application.backups.iter().flat_map(|(of, backups)| {
+            let named = backups.kept.iter().filter(|backup| backup.copy.is_some());
+            named.map(move |backup| (of, backup))
+        });
+        let mut taken = all
+            .clone()
+            .filter(|(_, backup)| backup.copy.as_ref() == Some(name));
+        let why = if kind.is_some_and(|kind| copies(kind.as_str()) == Copies::All) {
+            format!("`{service}` cannot have copies: restore its backup into another application")
+        } else if application.services.iter().any(|one| one.name == *name) {
+            format!("`{name}` is the name of a service: choose another one for the copy")
+        } else if let Some((of, backup)) = taken.next() {
+            format!(
+                "there is already a copy `{name}`: choose another name, or delete it with `pm service backup {} {of} --delete {}`",
+                application.name, backup.number
+            )
+        } else if all.filter(|(of, _)| *of == service).count() >= COPIES_MAX {
+            format!(
+                "`{service}` has {COPIES_MAX} copies, which is the limit: delete one with `pm service backup --delete`"
+            )
+        } else {
+            return Ok(());
+        };
+        Err(reject(RejectionCode::Invalid, why))
+    }
+}

@@ -1,0 +1,68 @@
+//! Files that users upload in order to restore them. Each is one more backup for a week.
+
+use common::api::backups::BackupOccasion;
+use common::assignment::PackageReference;
+use common::id::{ApplicationId, ServiceName};
+use serde::{Deserialize, Serialize};
+
+use crate::limits::REPLACED_DATA_KEPT;
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::backups::{Backup, BackupLocation};
+use crate::records::outcome::{Outcome, Rejection};
+use crate::state::State;
+use crate::transition::Transition;
+
+/// Adds an uploaded file, which is already stored, to the backups of a service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddUpload {
+    /// The application that owns the service.
+    pub application: ApplicationId,
+    /// The service.
+    pub service: ServiceName,
+    /// The bytes.
+    pub content: PackageReference,
+    /// Where they are.
+    pub place: BackupLocation,
+    /// Their size without compression.
+    pub restored_size: Option<u64>,
+}
+
+impl LogCommand for AddUpload {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::TEMPORARY_BACKUPS)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        let text = format!("uploaded a backup of `{}`", self.service);
+        Some(AuditNote::application(self.application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        change.state.check_upload(self.application, &self.service)?;
+        change.state.check_stored(&self.content, &self.place)?;
+        change.state.record_object(&self.place);
+        let (now, protocol) = (change.now(), change.state.protocol);
+        let backup = Backup {
+            by: change.by.clone(),
+            restored_size: self.restored_size,
+            expires: Some(now.after(REPLACED_DATA_KEPT)),
+            occasion: Some(BackupOccasion::Upload),
+            ..Backup::new(now, self.content.clone(), self.place.clone())
+        };
+        if let Some(backups) = change.backups(self.application, &self.service) {
+            backups.add(backup);
+            backups.prune(protocol);
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// Checks that a service can have backups, before any bytes are stored.
+    ///
+    /// # Errors
+    /// If there is no such service, or its kind has no backups.
+    pub fn check_upload(&self, id: ApplicationId, service: &ServiceName) -> Result<(), Rejection> {
+        self.check_backed_up(self.find_application(id)?, service)
+    }
+}

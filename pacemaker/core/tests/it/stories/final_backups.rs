@@ -1,0 +1,140 @@
+//! The backups before a deletion, which outlive their service by a week.
+
+use common::api::backups::BackupOccasion;
+use common::assignment::ServiceCredentials;
+use common::digest::Digest;
+use common::id::{ApplicationId, ApplicationName, JobId};
+use common::job::{JobState, StepName};
+use pacemaker_core::command::{
+    AbortJob, Command, DeleteApplication, DeleteWithoutBackup, ExpireFinalBackups, RecordServices,
+};
+use pacemaker_core::records::backups::BackupLocation;
+use pacemaker_core::services::BackupTask;
+
+use super::backups::{WEEK, apply_as, back_up, note, numbers, order, service, world};
+use super::files::{deploy_spec, with_files};
+use super::job_of;
+use crate::world::World;
+
+const HELLO: DeleteApplication = DeleteApplication {
+    application: ApplicationId(1),
+};
+
+/// Begins to delete the application, and returns the job and the order of its backup.
+fn delete(world: &mut World) -> (JobId, u64) {
+    let outcome = apply_as(world, Command::DeleteApplication(HELLO), Some("laura"));
+    let order = world.state.wanted_backups()[0].order.order;
+    (job_of(&outcome.unwrap()), order)
+}
+
+fn finish_deletion(world: &mut World, job: JobId) {
+    world.eventually("its services are removed", 60_000, |world| {
+        world.state.waits_for_services(job)
+    });
+    let credentials = ServiceCredentials::new();
+    world
+        .apply(&Command::RecordServices(RecordServices {
+            job,
+            credentials,
+        }))
+        .unwrap();
+    assert_eq!(world.finish(job).state, JobState::Succeeded);
+}
+
+fn delete_without_backup(world: &mut World, application: ApplicationId) {
+    let command =
+        Command::DeleteWithoutBackup(DeleteWithoutBackup(DeleteApplication { application }));
+    let job = job_of(&apply_as(world, command, Some("laura")).unwrap());
+    finish_deletion(world, job);
+}
+
+/// Deploys an application, and returns it with the number of backups that it has from the start.
+fn deploy_again(world: &mut World, name: &str) -> (ApplicationId, usize) {
+    let mut spec = with_files();
+    spec.application = ApplicationName::parse(name).unwrap();
+    let job = deploy_spec(world, &spec);
+    let application = world.finish(job).application;
+    let backups = world.state.backups_of(application, &service());
+    (application, backups.map_or(0, |backups| backups.kept.len()))
+}
+
+#[test]
+fn only_an_application_of_the_same_name_gets_the_final_backup_even_after_another_deletion() {
+    let mut world = world(191);
+    back_up(&mut world, None);
+    let (job, order) = delete(&mut world);
+    world.run_for(5_000);
+    assert!(
+        world.state.applications()[&ApplicationId(1)]
+            .current
+            .is_some(),
+        "it runs until the backup is made"
+    );
+
+    note(&mut world, order, Ok(Some(BackupLocation::Pacemakers)));
+    finish_deletion(&mut world, job);
+
+    assert_eq!(deploy_again(&mut world, "other").1, 0);
+    let (application, backups) = deploy_again(&mut world, "hello");
+    assert_eq!(backups, 1);
+    delete_without_backup(&mut world, application);
+    assert_eq!(deploy_again(&mut world, "hello").1, 1);
+}
+
+#[test]
+fn last_backup_outlives_a_deletion_without_a_final_one_by_a_week() {
+    let mut world = world(192);
+    back_up(&mut world, None);
+    let content = Digest::of(b"content");
+    let expire = Command::ExpireFinalBackups(ExpireFinalBackups {});
+
+    delete_without_backup(&mut world, ApplicationId(1));
+
+    world.apply(&expire).unwrap();
+    assert!(world.state.referenced_packages().contains(&content));
+    world.now = world.now.after(WEEK);
+    assert!(world.state.has_expired_final_backups(world.now));
+    world.apply(&expire).unwrap();
+    assert!(!world.state.referenced_packages().contains(&content));
+}
+
+#[test]
+fn nothing_is_deleted_if_the_final_backup_fails_or_is_aborted() {
+    let mut world = world(193);
+    let routes = world.state.routes().routes;
+
+    let (failed, order) = delete(&mut world);
+    note(&mut world, order, Err("the disk is full".to_owned()));
+    let (aborted, order) = delete(&mut world);
+    world
+        .apply(&Command::AbortJob(AbortJob { job: aborted }))
+        .unwrap();
+    note(&mut world, order, Ok(Some(BackupLocation::Pacemakers)));
+
+    let failure = world.job(failed).failure.clone().unwrap();
+    assert_eq!(failure.step, StepName::Package);
+    assert!(
+        failure
+            .message
+            .contains("the disk is full. To delete `hello` anyway, add `--no-backup`")
+    );
+    assert_eq!(world.job(aborted).state, JobState::Aborted);
+    assert_eq!(world.state.routes().routes, routes);
+}
+
+#[test]
+fn backups_before_imports_only_displace_each_other() {
+    let mut world = world(194);
+    back_up(&mut world, None);
+
+    for _ in 0..9 {
+        let order = order(
+            &mut world,
+            BackupTask::MakeFor(BackupOccasion::Import),
+            Some("laura"),
+        );
+        note(&mut world, order, Ok(Some(BackupLocation::Pacemakers)));
+    }
+
+    assert_eq!(numbers(&world), [1, 8, 9, 10]);
+}

@@ -1,0 +1,188 @@
+//! Nightly backups, the disk space that they may take, and their test restores.
+
+use std::collections::BTreeSet;
+
+use common::api::backups::{TestDepth, TestRestore};
+use common::assignment::PackageReference;
+use common::id::{ApplicationId, ApplicationName};
+use common::time::{Span, Timestamp};
+use pacemaker_core::command::{Command, NoteBackup, NoteTestRestore, PlanBackups};
+use pacemaker_core::records::backups::BackupLocation;
+use pacemaker_core::services::{BackupTask, NO_ROOM};
+
+use super::backups::{back_up, note, numbers, order, service, world};
+use super::files::{deploy_spec, with_files};
+use crate::world::World;
+
+const MINUTE: u64 = 60_000;
+const HOUR: u64 = 60 * MINUTE;
+const DAY: u64 = 24 * HOUR;
+
+/// The first minute from now at which a nightly backup of an application is due.
+fn next_due(world: &World, application: ApplicationId, utc_offset: i32) -> Option<Timestamp> {
+    let mut minutes = (0..3 * DAY / MINUTE).map(|minute| world.now.after(Span(minute * MINUTE)));
+    minutes.find(|now| {
+        let due = world.state.due_nightly(*now, utc_offset);
+        due.contains(&(application, service()))
+    })
+}
+
+fn pass(world: &mut World, milliseconds: u64) {
+    world.now = world.now.after(Span(milliseconds));
+}
+
+/// Makes a backup of data that is too large for a full test each time.
+fn back_up_large(world: &mut World) {
+    let order = order(world, BackupTask::Make, None);
+    let content: PackageReference = world.upload("large");
+    let command = Command::NoteBackup(NoteBackup {
+        application: ApplicationId(1),
+        service: service(),
+        order,
+        outcome: Ok(Some((content, BackupLocation::Pacemakers))),
+        restored_size: Some(1 << 30),
+    });
+    world.apply(&command).unwrap();
+}
+
+/// Records the result of the test that is due.
+fn note_test(world: &mut World, failure: Option<&str>) {
+    let due = world.state.due_tests(world.now).remove(0);
+    let command = Command::NoteTestRestore(NoteTestRestore {
+        application: due.application,
+        service: due.service,
+        test: TestRestore {
+            backup: due.backup.number,
+            depth: due.depth,
+            at: world.now,
+            took: Span(1),
+            contents: None,
+            failure: failure.map(str::to_owned),
+        },
+    });
+    world.apply(&command).unwrap();
+}
+
+fn due_test(world: &World) -> Option<(u64, TestDepth, bool)> {
+    let due = world.state.due_tests(world.now).pop()?;
+    Some((due.backup.number, due.depth, due.can_wait))
+}
+
+#[test]
+fn services_are_backed_up_in_their_first_night_at_different_times() {
+    let mut world = world(181);
+    for name in ["two", "three", "four"] {
+        let mut spec = with_files();
+        spec.application = ApplicationName::parse(name).unwrap();
+        let job = deploy_spec(&mut world, &spec);
+        world.finish(job);
+    }
+
+    let times = (1..=4).map(|id| next_due(&world, ApplicationId(id), 7_200).unwrap());
+    let times: BTreeSet<Timestamp> = times.collect();
+
+    assert_eq!(times.len(), 4);
+    for time in times {
+        let local_hour = (time.0 + 2 * HOUR) % DAY / HOUR;
+        assert!((1..=5).contains(&local_hour), "{time}");
+        assert!(time.since(world.now).0 <= DAY + HOUR + MINUTE, "{time}");
+    }
+}
+
+#[test]
+fn nightly_backup_is_made_once_a_day_until_it_is_turned_off() {
+    let mut world = world(182);
+    let application = ApplicationId(1);
+    let first = next_due(&world, application, 0).unwrap();
+    world.now = first;
+
+    back_up(&mut world, None);
+    let second = next_due(&world, application, 0).unwrap();
+    let off = Command::PlanBackups(PlanBackups {
+        application,
+        service: service(),
+        plan: None,
+    });
+    world.apply(&off).unwrap();
+
+    assert!(second.since(first).0.abs_diff(DAY) <= MINUTE);
+    assert_eq!(next_due(&world, application, 0), None);
+}
+
+#[test]
+fn failed_backup_is_repeated_in_an_hour_but_one_that_does_not_fit_in_the_next_night() {
+    for (why, pause) in [("the server is away", HOUR), (NO_ROOM, DAY)] {
+        let mut world = world(183);
+        world.now = next_due(&world, ApplicationId(1), 0).unwrap();
+        let order = order(&mut world, BackupTask::Make, None);
+        let failed = world.now;
+
+        note(&mut world, order, Err(why.to_owned()));
+
+        let next = next_due(&world, ApplicationId(1), 0).unwrap();
+        assert!(next.since(failed).0.abs_diff(pause) <= 2 * MINUTE, "{why}");
+    }
+}
+
+#[test]
+fn room_is_made_by_deleting_the_oldest_nightly_backups_but_not_the_newest_or_those_of_users() {
+    let mut world = world(184);
+    for by in [None, Some("laura"), None, None] {
+        back_up(&mut world, by);
+    }
+    let surplus = |bytes| -> Vec<u64> {
+        let commands = world.state.surplus_backups(bytes);
+        commands.iter().map(|command| command.number).collect()
+    };
+
+    let usage = world
+        .state
+        .nightly_usage(ApplicationId(1), &service())
+        .unwrap();
+
+    assert_eq!((usage.total, usage.reserved, usage.budget(79)), (21, 0, 25));
+    assert_eq!(
+        [surplus(0), surplus(7), surplus(1_000)],
+        [vec![], vec![1], vec![1, 3]]
+    );
+}
+
+#[test]
+fn small_backups_are_each_tested_in_full_and_a_large_directory_once_a_week() {
+    let mut world = world(185);
+    back_up(&mut world, None);
+    assert_eq!(due_test(&world), Some((1, TestDepth::Full, false)));
+    note_test(&mut world, None);
+    assert_eq!(due_test(&world), None);
+
+    back_up_large(&mut world);
+
+    assert_eq!(due_test(&world), None);
+    pass(&mut world, 6 * DAY);
+    assert_eq!(due_test(&world), Some((2, TestDepth::Full, true)));
+    pass(&mut world, DAY);
+    assert_eq!(due_test(&world), Some((2, TestDepth::Full, false)));
+}
+
+#[test]
+fn failed_test_is_a_problem_and_keeps_the_last_good_backup_until_one_succeeds() {
+    let mut world = world(186);
+    back_up(&mut world, None);
+    note_test(&mut world, None);
+
+    for _ in 0..8 {
+        back_up(&mut world, None);
+        note_test(&mut world, Some("a table is missing"));
+    }
+
+    assert_eq!(numbers(&world), [1, 3, 4, 5, 6, 7, 8, 9]);
+    let problems = world.state.problems_of_backups(world.now);
+    assert!(
+        problems[0].contains("could not be restored in a test: a table is missing"),
+        "{problems:?}"
+    );
+    assert_eq!(due_test(&world), None);
+    pass(&mut world, 6 * HOUR);
+    note_test(&mut world, None);
+    assert_eq!(world.state.problems_of_backups(world.now), [""; 0]);
+}

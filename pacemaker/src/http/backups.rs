@@ -1,0 +1,156 @@
+//! Backups that are kept for a week: those before an import or a deletion, and uploaded files.
+
+use std::io;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Request, State as Extracted};
+use axum::routing::post;
+use common::api::NoQuery;
+use common::api::backups::{BackupOccasion, BackupUploaded, TEMPORARY, TemporaryRequest, UPLOAD};
+use common::api::services::OrderAccepted;
+use common::id::{ApplicationId, ServiceName};
+use futures_util::TryStreamExt as _;
+use http::StatusCode;
+use pacemaker_core::State;
+use pacemaker_core::command::{Command, OrderBackup};
+use pacemaker_core::services::BackupTask;
+
+use crate::backups::BackupKeeper;
+use crate::http::Api;
+use crate::http::authentication::Caller;
+use crate::http::endpoint::{Call, Route, raw, typed};
+use crate::http::error::{ApiResult, Failure};
+use crate::http::extract::Path;
+use crate::random::random_key;
+
+type Service = (ApplicationId, ServiceName);
+
+pub(crate) fn endpoints() -> Vec<Route> {
+    vec![typed(&TEMPORARY, temporary), raw(&UPLOAD, post(upload))]
+}
+
+async fn temporary(
+    api: Arc<Api>,
+    call: Call<Service, NoQuery, TemporaryRequest>,
+) -> ApiResult<OrderAccepted> {
+    let (application, service) = call.path;
+    let command = make_for(call.body.occasion, (application, service.clone()));
+    api.propose(call.key.once(command)).await?;
+    Ok(last_order(&api, application, &service))
+}
+
+async fn upload(
+    Extracted(api): Extracted<Arc<Api>>,
+    caller: Caller,
+    Path((application, service)): Path<Service>,
+    request: Request,
+) -> ApiResult<Json<BackupUploaded>> {
+    api.replica
+        .read(|state| state.check_upload(application, &service))?;
+    let content = request.into_body().into_data_stream();
+    let content = Box::pin(content.map_err(io::Error::other));
+    let keeper = BackupKeeper::new(&api.proposer, &api.leader, &api.one_offs, &api.packages);
+    let stored = keeper.store_upload((application, service.clone()), content);
+    let command = stored.await.map_err(|error| not_copied(&service, &error))?;
+    let digest = command.content.digest.clone();
+    propose_as(&api, &caller, Command::AddUpload(command)).await?;
+    let number = api.replica.read(|state| {
+        let kept = state.backups_of(application, &service)?.kept.iter();
+        let same = kept.filter(|backup| backup.content.digest == digest);
+        same.map(|backup| backup.number).max()
+    });
+    let number = number.ok_or_else(|| deleted(&service))?;
+    Ok(Json(BackupUploaded { number }))
+}
+
+/// Makes the final backup of a service that is about to be deleted, and waits for it.
+pub(super) async fn make_final(
+    api: &Api,
+    caller: &Caller,
+    (application, service): Service,
+) -> ApiResult<()> {
+    let command = make_for(BackupOccasion::Deletion, (application, service.clone()));
+    propose_as(api, caller, command).await?;
+    let order = last_order(api, application, &service).order;
+    wait_for_order(api, (application, &service), order).await
+}
+
+fn make_for(occasion: BackupOccasion, (application, service): Service) -> Command {
+    Command::OrderBackup(OrderBackup {
+        application,
+        service,
+        task: BackupTask::MakeFor(occasion),
+        of: None,
+    })
+}
+
+/// Proposes a command in the caller's name, without the request's idempotency key.
+pub(super) async fn propose_as(api: &Api, caller: &Caller, command: Command) -> ApiResult<()> {
+    let key = random_key().ok_or_else(|| {
+        let why = io::Error::other("could not generate random bytes");
+        Failure::internal("recording who copies data", &why)
+    })?;
+    let command = command.with_key(key).with_author(caller.author());
+    api.propose(command).await.map(|_| ())
+}
+
+/// The last accepted order.
+pub(super) fn last_order(
+    api: &Api,
+    application: ApplicationId,
+    service: &ServiceName,
+) -> OrderAccepted {
+    let order = api.replica.read(|state| {
+        let backups = state.backups_of(application, service);
+        backups.map_or(0, |backups| backups.orders)
+    });
+    OrderAccepted { order, at: None }
+}
+
+/// Waits until an order has ended, and returns its failure. The order continues even if the client disconnects.
+pub(super) async fn wait_for_order(
+    api: &Api,
+    (application, service): (ApplicationId, &ServiceName),
+    order: u64,
+) -> ApiResult<()> {
+    let mut changes = api.replica.changes();
+    let ended = |state: &State| Some(state.backups_of(application, service)?.ended.clone());
+    loop {
+        let ended = api.replica.read(ended).ok_or_else(|| deleted(service))?;
+        if let Some(ended) = ended.filter(|ended| ended.order >= order) {
+            let failure = ended.failure.map(io::Error::other);
+            return failure.map_or(Ok(()), |why| Err(not_copied(service, &why)));
+        }
+        if changes.changed().await.is_err() {
+            let why = "This pacemaker is stopping, but the work continues.".to_owned();
+            let status = StatusCode::SERVICE_UNAVAILABLE;
+            return Err(Failure::new(
+                status,
+                "stopping",
+                "It is not finished yet.",
+                why,
+            ));
+        }
+    }
+}
+
+fn deleted(service: &ServiceName) -> Failure {
+    let why = io::Error::new(io::ErrorKind::NotFound, "the service was deleted");
+    not_copied(service, &why)
+}
+
+/// The status depends on what caused the error.
+pub(super) fn not_copied(service: &ServiceName, error: &io::Error) -> Failure {
+    let detail = format!("`{service}`: {error}.");
+    match error.kind() {
+        io::ErrorKind::NotFound => Failure::not_found("service_not_found", detail),
+        io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData => {
+            Failure::bad_request("content_invalid", detail)
+        }
+        _ => {
+            let title = "The server of the service failed.";
+            Failure::new(StatusCode::BAD_GATEWAY, "server_unusable", title, detail)
+        }
+    }
+}
