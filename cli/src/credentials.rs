@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use agent::write_private;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -158,7 +157,8 @@ impl Logins {
         let path = path()?;
         let bytes = serde_json::to_vec_pretty(self)
             .map_err(|error| CommandError::new("output", "save the login", error.to_string()))?;
-        write_private(&path, &bytes)?;
+        host::write_private(&path, &bytes)
+            .map_err(|error| CommandError::file(format!("write {}", path.display()), &error))?;
         Ok(path)
     }
 }

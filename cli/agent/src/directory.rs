@@ -10,7 +10,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::error::{Error, Reason};
-use crate::secret::write_private;
 
 /// The most that is read of a file; these files have a few kilobytes.
 const FILE_MAX_BYTES: u64 = 1024 * 1024;
@@ -109,7 +108,8 @@ impl LockedDirectory {
             let doing = format!("write {}", path.display());
             Error::new(doing, std::io::Error::from(error))
         })?;
-        write_private(&path, &bytes)
+        host::write_private(&path, &bytes)
+            .map_err(|error| Error::new(format!("write {}", path.display()), error))
     }
 
     /// Removes a file from the directory, if it exists.

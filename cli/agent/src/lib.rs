@@ -44,7 +44,7 @@ pub use node_directory::{Founding, NodeAddresses, NodeDirectory, NodeRecord, run
 pub use plan::NodePlan;
 pub use roles::Roles;
 pub use run::run;
-pub use secret::{random_text, write_private};
+pub use secret::random_text;
 pub use settings::{
     DEFAULT_API_PORT, DefaultLimit, Endpoint, HostDirectory, NodeSettings, NodeTag, PortRange,
     UserRange,

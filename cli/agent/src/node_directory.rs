@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use crate::directory::LockedDirectory;
 use crate::error::{Error, Reason};
 use crate::plan::NodePlan;
-use crate::secret::{random_text, write_private};
+use crate::secret::random_text;
 use crate::settings::{Endpoint, NodeSettings};
 
 const NODE_FILE: &str = "node.json";
@@ -225,7 +225,9 @@ impl NodeDirectory {
     ) -> Result<(), Error> {
         let path = self.tls();
         if let Some(key) = authority_key {
-            write_private(&path.join(AUTHORITY_KEY_FILE), key.as_bytes())?;
+            let file = path.join(AUTHORITY_KEY_FILE);
+            host::write_private(&file, key.as_bytes())
+                .map_err(|error| Error::new(format!("write {}", file.display()), error))?;
         }
         identity.store(&path).map_err(|error| {
             let doing = format!("save the node's identity in {}", path.display());

@@ -6,7 +6,6 @@ use std::io;
 use std::path::Path;
 use std::process::Command;
 
-use agent::write_private;
 use common::repository::Keys;
 
 use crate::error::CommandError;
@@ -62,13 +61,15 @@ impl Credentials {
         if let Some(private) = &keys.private_key {
             // Ssh rejects a key without a final line break.
             let text = format!("{}\n", private.reveal().trim_end());
-            write_private(&key, text.as_bytes())?;
+            host::write_private(&key, text.as_bytes())
+                .map_err(|error| CommandError::file("store the SSH key for git", &error))?;
             ssh += &format!(" -o IdentitiesOnly=yes -i {}", key.display());
         }
-        write_private(
+        host::write_private(
             &known,
             keys.known_hosts.as_deref().unwrap_or_default().as_bytes(),
-        )?;
+        )
+        .map_err(|error| CommandError::file("store the known SSH hosts for git", &error))?;
         variables.push(("GIT_SSH_COMMAND", ssh.into()));
         Ok(Self {
             variables,

@@ -6,6 +6,8 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, lchown};
 use std::path::{Path, PathBuf};
 use std::process;
 
+use rustix::io::Errno;
+
 /// Replaces a file that only its owner may read. When this returns, the content is on the disk under this name, and so are
 /// the directories above it. If it fails, the former file is unchanged. Blocks.
 ///
@@ -67,10 +69,23 @@ pub fn create_private_directory(directory: &Path) -> io::Result<()> {
 
 /// Writes the names in a directory to the disk, after files in it were created, renamed or removed.
 ///
+/// Some network and FUSE file systems cannot sync a directory, and home directories may be on one. That is not an
+/// error: no other call would make the names safer there.
+///
 /// # Errors
 /// When the disk reports an error.
 pub fn sync_directory(directory: &Path) -> io::Result<()> {
-    File::open(directory)?.sync_all()
+    match File::open(directory)?.sync_all() {
+        Err(error) if is_sync_unsupported(&error) => Ok(()),
+        synced => synced,
+    }
+}
+
+fn is_sync_unsupported(error: &io::Error) -> bool {
+    matches!(
+        Errno::from_io_error(error),
+        Some(Errno::INVAL | Errno::NOTSUP | Errno::NOSYS)
+    )
 }
 
 /// Gives a file, a directory or a link to an application's user and group. Does nothing without a user, where the
@@ -108,6 +123,16 @@ mod tests {
         assert_eq!(mode(&path), 0o600);
         assert_eq!(mode(path.parent().unwrap()), 0o700);
         assert_eq!(fs::read_dir(path.parent().unwrap()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn a_file_system_that_cannot_sync_directories_is_not_an_error() {
+        let directory = Path::new("/proc");
+        assert!(File::open(directory).unwrap().sync_all().is_err());
+
+        sync_directory(directory).unwrap();
+
+        assert!(sync_directory(&directory.join("missing")).is_err());
     }
 
     #[test]
