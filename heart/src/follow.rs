@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use common::assignment::Assignment;
 use common::id::{Generation, NodeId, is_other_cluster};
-use host::error_chain;
+use host::{Backoff, error_chain};
 use pacemaker_client::Removal;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -22,10 +22,8 @@ use crate::crash_point::CrashPoint;
 use crate::kept_assignment::KeptAssignment;
 use pacemaker_client::DiskKey;
 
-/// The pause after the first failed request; it doubles each time …
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-/// … up to this limit, so that a restarted pacemaker is noticed within a second.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// The pauses after failed requests. A restarted pacemaker is noticed within a second.
+const WATCH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 
 /// Follows the assignment until the heart shuts down.
 #[derive(Debug)]
@@ -40,7 +38,7 @@ pub(crate) struct Follower {
 impl Follower {
     /// Requests assignments until the heart shuts down.
     pub(crate) async fn run(self) {
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = WATCH_BACKOFF;
         // The first request returns immediately: it confirms the current assignment.
         let mut is_confirmed = false;
         let held = self.newest.borrow().clone();
@@ -64,7 +62,6 @@ impl Follower {
             };
             if removal.is_believed(&answer, Instant::now().into_std()) {
                 self.leave(&mut kept).await;
-                pause = REMOVED_PAUSE;
             }
             let trouble = match answer {
                 Ok(None) => None,
@@ -84,28 +81,28 @@ impl Follower {
                     }
                     self.talking.contact.note_removed(false);
                     is_confirmed = true;
-                    pause = FIRST_PAUSE;
+                    backoff.reset();
                 }
                 Some(reason) => {
-                    if pause == FIRST_PAUSE {
+                    if backoff.is_fresh() {
                         tracing::warn!(
                             reason,
                             "could not get an assignment from any pacemaker: retrying"
                         );
                     }
                     is_confirmed = false;
+                    let is_removed = removal.is_said() && self.talking.contact.is_removed();
+                    let pause = if is_removed {
+                        REMOVED_PAUSE
+                    } else {
+                        backoff.next_wait()
+                    };
                     if tokio::time::timeout(pause, self.talking.shutdown.cancelled())
                         .await
                         .is_ok()
                     {
                         return;
                     }
-                    let is_removed = removal.is_said() && self.talking.contact.is_removed();
-                    pause = (pause * 2).min(if is_removed {
-                        REMOVED_PAUSE
-                    } else {
-                        LONGEST_PAUSE
-                    });
                 }
             }
         }

@@ -18,6 +18,7 @@ use common::application::HealthSpec;
 use common::assignment::AssignedInstance;
 use common::instance::{Failure, FailureCode};
 use common::time::Span;
+use host::Backoff;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -258,19 +259,20 @@ async fn listens(
 }
 
 async fn answers(question: &Question, at: SocketAddr, limit: Limit) -> Result<(), Failure> {
-    let mut wait = FIRST_PROBE_PAUSE;
+    let longest = question.spec.interval.duration().max(FIRST_PROBE_PAUSE);
+    let mut backoff = Backoff::new(FIRST_PROBE_PAUSE, longest);
     loop {
         let left = limit.deadline.saturating_duration_since(Instant::now());
         let patience = left.min(question.spec.timeout.duration());
         let Err(seen) = question.ask(at, patience).await else {
             return Ok(());
         };
+        let wait = backoff.next_wait();
         if Instant::now() + wait >= limit.deadline {
             let text = format!("{seen}, after {}", limit.within);
             return Err(failure(FailureCode::Unhealthy, text));
         }
         pause(wait).await;
-        wait = (wait * 2).min(question.spec.interval.duration().max(FIRST_PROBE_PAUSE));
     }
 }
 

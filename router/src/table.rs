@@ -25,6 +25,7 @@ use common::api::WatchQuery;
 use common::api::routes::TABLE;
 use common::id::{Generation, is_other_cluster};
 use common::routing_table::RoutingTable;
+use host::Backoff;
 use pacemaker_client::{Client, Error, Removal};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -34,10 +35,10 @@ use crate::statistics::tally::TallySender;
 use crate::table::file::TableFile;
 use crate::table::routes::{CompiledTable, Registry};
 
-/// The first wait after a failed watch.
-const RETRY_FIRST: Duration = Duration::from_millis(50);
 /// The longest wait between watches, and so the longest delay until a recovered cluster is noticed.
 const RETRY_MAX: Duration = Duration::from_secs(3);
+/// The waits after failed watches.
+pub(crate) const WATCH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), RETRY_MAX);
 /// The wait between watches once the cluster has removed this node.
 const REMOVED_WAIT: Duration = Duration::from_secs(60);
 /// How long after its arrival a table is synced to disk. A router that loses power before that starts with the
@@ -267,7 +268,7 @@ struct Following {
 
 impl Following {
     async fn run(mut self, client: &Client, shutdown: &CancellationToken) {
-        let mut wait = Backoff::default();
+        let mut backoff = WATCH_BACKOFF;
         loop {
             let held = self.tables.current.load().generation;
             let begun = Instant::now();
@@ -289,8 +290,8 @@ impl Following {
             }
             if self.take_answer(answer, begun).await {
                 self.is_reachable = true;
-                wait = Backoff::default();
-            } else if wait.pause(shutdown).await.is_break() {
+                backoff.reset();
+            } else if wait_with_jitter(&mut backoff, shutdown).await.is_break() {
                 return;
             }
         }
@@ -430,32 +431,18 @@ async fn keep_on_disk(file: TableFile, mut kept: watch::Receiver<Option<Arc<Rout
     }
 }
 
-/// Exponential backoff with random jitter, so that routers do not return all at once.
-#[derive(Debug)]
-pub(crate) struct Backoff {
-    next: Duration,
-}
-
-impl Default for Backoff {
-    fn default() -> Self {
-        Self { next: RETRY_FIRST }
-    }
-}
-
-impl Backoff {
-    /// Waits between half of the next step and all of it; breaks at shutdown.
-    pub(crate) async fn pause(
-        &mut self,
-        shutdown: &CancellationToken,
-    ) -> std::ops::ControlFlow<()> {
-        let share =
-            f64::from(u32::try_from(random::seed() >> 33).unwrap_or(0)) / f64::from(1_u32 << 31);
-        let wait = self.next.mul_f64(0.5 + share / 2.0);
-        self.next = (self.next * 2).min(RETRY_MAX);
-        match tokio::time::timeout(wait, shutdown.cancelled()).await {
-            Ok(()) => std::ops::ControlFlow::Break(()),
-            Err(_elapsed) => std::ops::ControlFlow::Continue(()),
-        }
+/// Waits between half of the backoff's next step and all of it, so that routers do not return all at once. Breaks at
+/// shutdown.
+pub(crate) async fn wait_with_jitter(
+    backoff: &mut Backoff,
+    shutdown: &CancellationToken,
+) -> std::ops::ControlFlow<()> {
+    let share =
+        f64::from(u32::try_from(random::seed() >> 33).unwrap_or(0)) / f64::from(1_u32 << 31);
+    let wait = backoff.next_wait().mul_f64(0.5 + share / 2.0);
+    match tokio::time::timeout(wait, shutdown.cancelled()).await {
+        Ok(()) => std::ops::ControlFlow::Break(()),
+        Err(_elapsed) => std::ops::ControlFlow::Continue(()),
     }
 }
 

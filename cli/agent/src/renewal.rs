@@ -10,18 +10,17 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
 use common::time::{Span, Timestamp};
+use host::Backoff;
 
 /// After half of a certificate's life, renewals are spread over this fraction of the rest, so that nodes that started
 /// together do not renew together: three hours for a certificate of one day.
 const SPREAD: u64 = 4;
-/// The first wait after a failed renewal; it doubles up to [`LONGEST_PAUSE`].
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-/// The longest wait, before jitter adds up to half of it.
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+/// The waits after failed renewals, before jitter adds up to half of each.
+const RENEWAL_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 /// Failed attempts between two warnings, once the wait has reached its maximum: ten minutes.
 const ATTEMPTS_PER_WARNING: u32 = 10;
 /// The first failures are all logged as warnings, because they show the cause.
-const SAID_AT_FIRST: u32 = 3;
+const FIRST_WARNINGS: u32 = 3;
 
 /// The lifetime of a certificate, with a random number that differs for each certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,8 +63,7 @@ impl Life {
 
     /// The wait after this many consecutive failures.
     pub(crate) fn pause(self, failures: u32) -> Duration {
-        let doublings = failures.saturating_sub(1).min(16);
-        let pause = (FIRST_PAUSE * 2_u32.pow(doublings)).min(LONGEST_PAUSE);
+        let pause = RENEWAL_BACKOFF.wait_after(failures);
         // Jitter, so that nodes that failed together do not retry together.
         let percent = u32::try_from(self.chance % 50).unwrap_or(0);
         pause + pause * percent / 100
@@ -76,7 +74,7 @@ impl Life {
         let left = self.end.since(now);
         if left.0 <= self.end.since(self.half).0 / 2 {
             Loudness::Error
-        } else if failures <= SAID_AT_FIRST || failures.is_multiple_of(ATTEMPTS_PER_WARNING) {
+        } else if failures <= FIRST_WARNINGS || failures.is_multiple_of(ATTEMPTS_PER_WARNING) {
             Loudness::Warning
         } else {
             Loudness::Quiet
@@ -114,9 +112,9 @@ mod tests {
     #[test]
     fn pauses_grow_and_differ_and_are_bounded() {
         let life = of_a_day("one");
-        assert!(life.pause(1) >= FIRST_PAUSE && life.pause(1) < FIRST_PAUSE * 2);
+        assert_eq!(life.pause(1).as_secs(), 1);
         assert!(life.pause(4) >= life.pause(3));
-        assert!(life.pause(u32::MAX) < LONGEST_PAUSE * 2);
+        assert!(life.pause(u32::MAX) < Duration::from_secs(90));
         let differ: std::collections::BTreeSet<Duration> = (0..40)
             .map(|node| of_a_day(&node.to_string()).pause(7))
             .collect();

@@ -1,4 +1,4 @@
-//! Waiting times between attempts.
+//! Exponential backoff: how long to wait before a retry.
 
 use std::time::Duration;
 
@@ -28,6 +28,13 @@ impl Backoff {
         wait
     }
 
+    /// The time to wait after this many consecutive failures, for callers that count the failures themselves.
+    #[must_use]
+    pub fn wait_after(&self, failures: u32) -> Duration {
+        let factor = 2_u32.saturating_pow(failures.saturating_sub(1));
+        self.first.saturating_mul(factor).min(self.longest)
+    }
+
     /// Starts from the beginning, because an attempt succeeded.
     pub const fn reset(&mut self) {
         self.next = self.first;
@@ -54,5 +61,14 @@ mod tests {
 
         backoff.reset();
         assert_eq!(backoff.next_wait().as_secs(), 1);
+    }
+
+    #[test]
+    fn counted_failures_give_the_same_waiting_times() {
+        let backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(5));
+
+        let waits = [1, 2, 3, 4, u32::MAX].map(|failures| backoff.wait_after(failures).as_secs());
+
+        assert_eq!(waits, [1, 2, 4, 5, 5]);
     }
 }

@@ -11,7 +11,7 @@ use common::assignment::PackageReference;
 use common::digest::Hasher;
 use common::instance::{Failure, FailureCode};
 use futures_util::StreamExt as _;
-use host::{is_full, remove_if_present};
+use host::{Backoff, is_full, remove_if_present};
 use tokio::fs::{File, OpenOptions};
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
@@ -24,8 +24,8 @@ use crate::failure::{failure, failure_of};
 /// a pacemaker to restart or for a new leader to be elected.
 const ATTEMPTS: u32 = 6;
 
-/// The pause after the first failure; it doubles each time.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
+/// The pauses between those attempts.
+const DOWNLOAD_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
 /// How long a download waits for the pacemaker. A stopped or unreachable pacemaker must not block one of the few
 /// permits: the next attempt may reach another one.
@@ -132,7 +132,7 @@ impl Packages {
                     if attempts >= ATTEMPTS {
                         return Err(failure);
                     }
-                    pause(FIRST_PAUSE * 2_u32.pow(attempts - 1)).await;
+                    pause(DOWNLOAD_BACKOFF.wait_after(attempts)).await;
                 }
             }
         }

@@ -1,6 +1,7 @@
 //! How long an instance waits before it is started again.
 
 use common::time::Span;
+use host::Backoff;
 
 /// The first delay after the immediate restart.
 pub const BACKOFF_FIRST: Span = Span::seconds(1);
@@ -16,12 +17,11 @@ pub const WELL_AFTER: Span = Span::seconds(300);
 #[must_use]
 pub fn delay_before_restart(restarts: u32, had_run: bool) -> Span {
     let step = if had_run { restarts } else { restarts.max(1) };
-    let Some(doublings) = step.checked_sub(1) else {
+    if step == 0 {
         return Span(0);
-    };
-    // Shifting by 63 does not overflow, and is far above the limit.
-    let factor = 1_u64 << doublings.min(63);
-    Span(BACKOFF_FIRST.0.saturating_mul(factor).min(BACKOFF_LIMIT.0))
+    }
+    let wait = Backoff::new(BACKOFF_FIRST.duration(), BACKOFF_LIMIT.duration()).wait_after(step);
+    u64::try_from(wait.as_millis()).map_or(BACKOFF_LIMIT, Span)
 }
 
 #[cfg(test)]

@@ -38,6 +38,8 @@ use pacemaker_core::records::cluster::ClusterSettings;
 const ZONES: u64 = 50;
 /// How often each change is repeated.
 const CHANGES: usize = 200;
+/// How long ticks are repeated: the kernel counts processor time in steps of some milliseconds.
+const TICK_SECONDS: f64 = 0.3;
 
 fn main() {
     let arguments: Vec<u64> = std::env::args()
@@ -84,6 +86,10 @@ fn main() {
         println!("{name} {cost:.1}");
     }
     println!("change_us {:.1}", costs.iter().sum::<f64>());
+
+    println!("tick_us {:.1}", bench.tick_cost(Bench::plan));
+    let plain = |bench: &mut Bench| pacemaker_core::plan(&bench.state, &bench.sightings, bench.now);
+    println!("plain_tick_us {:.1}", bench.tick_cost(plain));
 }
 
 struct Bench {
@@ -335,6 +341,25 @@ impl Bench {
             spent.sort_unstable();
             spent[spent.len() / 2].as_secs_f64() * 1e6
         })
+    }
+
+    /// The mean processor time of one report without news and the plan that follows it, in microseconds.
+    fn tick_cost(&mut self, plan: impl Fn(&mut Self) -> Vec<Action>) -> f64 {
+        let (node, now) = (NodeId(1), self.now);
+        let reports = self.reports(node);
+        let begun = processor_seconds();
+        let mut ticks = 0;
+        while processor_seconds() - begun < TICK_SECONDS {
+            // Reading the clock costs as much as a tick, so the batches grow.
+            for _ in 0..=ticks {
+                self.hear(node, reports.clone());
+                // Time stands still, or the other nodes would seem silent after many ticks.
+                self.now = now;
+                assert!(plan(self).is_empty());
+                ticks += 1;
+            }
+        }
+        (processor_seconds() - begun) * 1e6 / as_f64(ticks)
     }
 
     fn show_routes(&self, after: Generation) {

@@ -15,6 +15,7 @@ use common::assignment::PackageReference;
 use common::digest::Digest;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{Stream, StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
+use host::Backoff;
 use http::header::RANGE;
 use http::{Method, StatusCode};
 use parking_lot::Mutex;
@@ -34,8 +35,8 @@ const FILES_PER_PASS: usize = 64;
 /// The time between two comparisons of the state with the disk, each of which takes milliseconds if there are very
 /// many files.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
-/// The longest pause after a pass in which files could not be fetched; each pause is twice as long as the one before.
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// The pauses after passes in which files could not be fetched.
+const FETCH_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(10));
 /// The time between two searches of the disk itself.
 const LOOK_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a peer may take to say what it lacks; the caller soon asks again.
@@ -137,7 +138,7 @@ impl Fetches {
     /// Keeps this disk complete.
     pub(super) async fn run(&self, replica: &Replica) {
         let mut looked = Instant::now();
-        let mut pause = COMPARE_INTERVAL;
+        let mut backoff = FETCH_BACKOFF;
         // When failed files are tried again; new ones do not wait for this.
         let mut again = Instant::now();
         loop {
@@ -150,7 +151,7 @@ impl Fetches {
             }
             let mut lacking = self.lacking(replica);
             if lacking.is_empty() {
-                pause = COMPARE_INTERVAL;
+                backoff.reset();
             }
             if Instant::now() < again {
                 let failures = self.failures.lock();
@@ -163,8 +164,7 @@ impl Fetches {
                 .fold(true, async |all, one| all && one);
             let are_all_here = fetched.await;
             if !are_all_here {
-                pause = PAUSE_MAX.min(pause * 2);
-                again = Instant::now() + pause;
+                again = Instant::now() + backoff.next_wait();
             }
             if is_idle || !are_all_here {
                 tokio::time::sleep_until(Instant::now() + COMPARE_INTERVAL).await;

@@ -12,6 +12,7 @@ use common::api::UPLOAD_LENGTH;
 use common::api::UPLOAD_OFFSET;
 use common::assignment::PackageReference;
 use futures_util::StreamExt as _;
+use host::Backoff;
 use http::{Method, StatusCode};
 use reqwest::{Body, RequestBuilder};
 use tokio::sync::Semaphore;
@@ -25,9 +26,8 @@ use crate::peers::{ANSWER_TIMEOUT, Pacemakers, Peer};
 const PUSHES_AT_ONCE: usize = 16;
 /// How often a peer is tried in a row without progress.
 const ATTEMPTS: u32 = 5;
-/// The pause after the first attempt. Each pause is twice as long as the one before; together, they last about as long
-/// as an election.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
+/// The pauses between those attempts. Together, they last about as long as an election.
+const PUSH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 /// How long a peer may accept no data and give no answer: at the end, it flushes up to a gibibyte.
 const PEER_PATIENCE: Duration = Duration::from_secs(20);
 /// How often progress is checked.
@@ -162,7 +162,7 @@ impl Pushes {
                 );
                 return Err(error);
             }
-            let pause = FIRST_PAUSE * 2_u32.pow(attempts - 1);
+            let pause = PUSH_BACKOFF.wait_after(attempts);
             tokio::time::sleep_until(Instant::now() + pause).await;
         }
     }

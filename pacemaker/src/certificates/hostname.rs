@@ -19,7 +19,8 @@ use super::sealed::{KEY, known};
 use super::{ACCOUNT, CertificateKeeper, acme, dns, limits, own};
 use pacemaker_core::records::certificates::{Acme, Authority, OwnAuthority};
 
-/// The pauses after each refusal, in minutes. Let's Encrypt allows five failures of a name per hour.
+/// The pauses after each refusal, in minutes. Not a `Backoff`: doubling from a minute would exceed the five failures of
+/// a name per hour that Let's Encrypt allows.
 const PAUSES: [u64; 5] = [1, 15, 60, 6 * 60, 12 * 60];
 /// The shortest pause for a certificate that expires soon.
 const PAUSE_LEAST: Span = Span::seconds(15 * 60);

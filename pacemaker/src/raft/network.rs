@@ -37,8 +37,9 @@ const INSTALL_PATIENCE: Duration = Duration::from_secs(120);
 const CHUNK_BYTES: usize = 64 * 1024;
 /// The most parts of a snapshot in progress.
 const CHUNKS_AT_ONCE: usize = 16;
-/// Pauses before openraft tries an unreachable peer again. The last one repeats.
-const PAUSES_MS: [u64; 4] = [20, 50, 100, 200];
+/// The pauses before openraft tries an unreachable peer again.
+const PEER_BACKOFF: host::Backoff =
+    host::Backoff::new(Duration::from_millis(25), Duration::from_millis(200));
 /// The pause after a stream could not begin. openraft pauses between requests, not between streams, and would try
 /// thousands of times a second. This is short compared to an election.
 const STREAM_PAUSE: Duration = Duration::from_millis(50);
@@ -305,8 +306,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        let last = PAUSES_MS[PAUSES_MS.len() - 1];
-        let pauses = PAUSES_MS.into_iter().chain(std::iter::repeat(last));
-        Some(Backoff::new(pauses.map(Duration::from_millis)))
+        let mut backoff = PEER_BACKOFF;
+        Some(Backoff::new(std::iter::repeat_with(move || {
+            backoff.next_wait()
+        })))
     }
 }

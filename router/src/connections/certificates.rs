@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::connections::certificate_file::CertificateFile;
 use crate::connections::tls::Tls;
-use crate::table::{Backoff, Tables};
+use crate::table::{Tables, WATCH_BACKOFF, wait_with_jitter};
 
 /// The wait before the next request to a cluster that has no certificates yet, because it runs an older release, or
 /// that has removed this node.
@@ -41,7 +41,7 @@ enum Next {
 impl Following {
     /// Watches the cluster's certificates until `shutdown`.
     pub(crate) async fn run(self, client: Client, shutdown: CancellationToken) {
-        let mut wait = Backoff::default();
+        let mut backoff = WATCH_BACKOFF;
         let mut was_refused = false;
         loop {
             let held = self.tls.current().generation;
@@ -66,10 +66,10 @@ impl Following {
             let is_over = match next {
                 Next::AskOn => {
                     was_refused = false;
-                    wait = Backoff::default();
+                    backoff.reset();
                     false
                 }
-                Next::Pause => wait.pause(&shutdown).await.is_break(),
+                Next::Pause => wait_with_jitter(&mut backoff, &shutdown).await.is_break(),
                 Next::PauseLong => timeout(STRANGE_WAIT, shutdown.cancelled()).await.is_ok(),
             };
             if is_over {

@@ -358,7 +358,8 @@ impl CronRun {
         self.phase == RunPhase::Running && self.started.is_some_and(|started| started > slack)
     }
 
-    /// The delay between a failed attempt and the next.
+    /// The delay between a failed attempt and the next. Not a `host::Backoff`: every pacemaker must derive the same
+    /// time from the log, so the rule belongs to the protocol.
     #[must_use]
     pub fn backoff(&self) -> Span {
         let doublings = self

@@ -191,8 +191,7 @@ fn wait_after(wrong: u32, free: u32) -> Duration {
     let Some(beyond) = wrong.checked_sub(free) else {
         return Duration::ZERO;
     };
-    let seconds = 1_u64.checked_shl(beyond).unwrap_or(u64::MAX);
-    Duration::from_secs(seconds).min(WAIT_MAX)
+    host::Backoff::new(Duration::from_secs(1), WAIT_MAX).wait_after(beyond.saturating_add(1))
 }
 
 #[cfg(test)]

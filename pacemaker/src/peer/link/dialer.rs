@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use common::protocol::ProtocolVersion;
-use host::error_chain;
+use host::{Backoff, error_chain};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior};
@@ -60,12 +60,12 @@ impl Dialer {
 
     async fn dial(&mut self) {
         let mut place = self.shared.place.subscribe();
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
             let at = place.borrow_and_update().clone();
             match self.attempt(&at).await {
                 Ok((stream, hello)) => {
-                    pause = FIRST_PAUSE;
+                    backoff.reset();
                     self.tell(Event::Up(self.shared.target));
                     let reason = tokio::select! {
                         reason = self.drive(stream, hello) => reason,
@@ -88,24 +88,22 @@ impl Dialer {
                 }
             }
             let is_close_look = self.lost.is_some_and(|lost| lost.elapsed() < CLOSE_LOOK);
+            let is_backing_off = !backoff.is_fresh();
             let wait = if self.is_shut_out {
                 SHUT_OUT_PAUSE
             } else if is_close_look {
                 CLOSE_LOOK_PAUSE
             } else {
-                pause
+                backoff.next_wait()
             };
             let until = Instant::now() + wait;
             tokio::select! {
                 () = tokio::time::sleep_until(until) => {}
-                () = self.shared.wanted.notified(), if pause > FIRST_PAUSE && !self.is_shut_out => {
+                () = self.shared.wanted.notified(), if is_backing_off && !self.is_shut_out => {
                     // Frequent requests must not turn this into a busy loop.
                     tokio::time::sleep_until(until.min(Instant::now() + FIRST_PAUSE)).await;
                 }
                 _ = place.changed() => {}
-            }
-            if !is_close_look {
-                pause = (pause * 2).min(LONGEST_PAUSE);
             }
         }
     }
