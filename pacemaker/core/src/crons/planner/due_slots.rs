@@ -1,0 +1,160 @@
+//! Slots that are due: which of them run, which are skipped, and which were missed.
+
+use common::application::{CronKey, MissedPolicy, Overlap};
+
+use super::{Alarm, Wishes};
+use crate::crons::calls::cron_specs;
+use crate::crons::runs::Replaceable;
+use crate::crons::slots::{Due, Missed, due, next_unfired};
+use crate::limits::CRON_LIVE_MAX;
+use crate::records::applications::Application;
+use crate::records::crons::{CronDecision, CronPolicy, CronRecord, SkipReason};
+
+/// A cron with slots that are due.
+struct DueCron<'a> {
+    application: &'a Application,
+    cron: CronKey,
+    record: &'a CronRecord,
+    policy: CronPolicy,
+    slots: Due,
+}
+
+impl<'a> Wishes<'a> {
+    /// Examines an application's crons, and decides about those that are due: first those that replace their own runs,
+    /// then those that have waited longest.
+    pub(super) fn decide_application(&mut self, application: &'a Application) -> Alarm {
+        let mut alarm = Alarm {
+            is_due: false,
+            next: None,
+        };
+        let version = application.crons_version;
+        let version = version.and_then(|number| application.versions.get(&number));
+        let mut all_due = Vec::new();
+        for (cron, spec) in version.into_iter().flat_map(cron_specs) {
+            let record = application.crons.get(&cron);
+            let Some(record) = record.filter(|record| !record.suspended) else {
+                continue;
+            };
+            let Some(policy) = record.policy else {
+                continue;
+            };
+            if self.is_tired() {
+                self.is_partial = true;
+                alarm.is_due = true;
+                break;
+            }
+            if record.is_ahead_of(self.wall) {
+                alarm.is_due = true;
+                if !self.is_full() {
+                    self.decisions.push(CronDecision::Rewind {
+                        application: application.id,
+                        cron,
+                        from: record.considered,
+                        to: self.wall,
+                    });
+                }
+                continue;
+            }
+            let mut next = |after| {
+                self.looks = self.looks.saturating_add(1);
+                spec.runspec.next_after(after, &spec.timezone)
+            };
+            let Some(first) = next_unfired(record, record.considered, &mut next) else {
+                continue;
+            };
+            if first > self.wall {
+                alarm.next = alarm.next.into_iter().chain([first]).min();
+                continue;
+            }
+            all_due.push(DueCron {
+                application,
+                cron,
+                record,
+                policy,
+                slots: due(record, first, self.wall, next),
+            });
+        }
+        alarm.is_due |= !all_due.is_empty();
+        all_due.sort_by_key(|due| {
+            (
+                due.policy.overlap != Overlap::Replace,
+                due.record.considered,
+            )
+        });
+        for due in all_due {
+            if self.is_full() {
+                self.is_partial = true;
+                break;
+            }
+            self.decide_slots(&due);
+        }
+        alarm
+    }
+
+    /// Decides about the slots of one cron. The newest may have to wait for capacity.
+    fn decide_slots(&mut self, due: &DueCron<'_>) {
+        let (application, cron) = (due.application.id, &due.cron);
+        let newest = due.slots.newest;
+        let is_run = !self.is_late(application, newest) || due.policy.missed == MissedPolicy::Once;
+        let missed = if is_run {
+            due.slots.older
+        } else {
+            Some(Missed::and(due.slots.older, newest))
+        };
+        let mut after = due.record.considered;
+        if let Some(missed) = missed {
+            self.decisions.push(CronDecision::Miss {
+                application,
+                cron: cron.clone(),
+                after,
+                first: missed.first,
+                last: missed.last,
+                count: missed.count,
+                had_no_room: self.shortages.explain(application, missed.first),
+            });
+            after = missed.last;
+        }
+        if !is_run {
+            return;
+        }
+        let reason = match (due.record.is_taken(self.wall), due.policy.overlap) {
+            (true, Overlap::Allow) => Some(SkipReason::TooMany),
+            (true, Overlap::Forbid | Overlap::Replace) => Some(SkipReason::Overlap),
+            (false, _) => None,
+        };
+        match (reason, due.application.current) {
+            (None, Some(version)) => {
+                if self.may_fire(due) {
+                    self.begin(CronDecision::Fire {
+                        application,
+                        cron: cron.clone(),
+                        version,
+                        after,
+                        scheduled: newest,
+                    });
+                }
+            }
+            (reason, _) => self.decisions.push(CronDecision::Skip {
+                application,
+                cron: cron.clone(),
+                after,
+                scheduled: newest,
+                reason: reason.unwrap_or(SkipReason::NoCurrentVersion),
+            }),
+        }
+    }
+
+    /// True if there is capacity for a run, once the runs that it replaces have ended.
+    fn may_fire(&mut self, due: &DueCron<'_>) -> bool {
+        let replaced = match due.policy.overlap {
+            Overlap::Replace => self.state.replaceable(due.record),
+            Overlap::Allow | Overlap::Forbid => Replaceable::default(),
+        };
+        let live = self.state.cron_index.live.saturating_add(self.begun_in_all);
+        if live.saturating_sub(replaced.live) >= CRON_LIVE_MAX {
+            self.lack_room(due.application.id);
+            return false;
+        }
+        self.take_room(due.application.id, replaced.running)
+    }
+}

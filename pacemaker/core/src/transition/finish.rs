@@ -1,0 +1,147 @@
+//! The end of a transition: compares what it touched with what was there before, and advances the generations.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::id::{ApplicationId, NodeId};
+
+use super::{InstanceBefore, Transition};
+
+impl Transition<'_> {
+    /// Settles jobs, and updates the generations of everything that has really changed.
+    pub(crate) fn finish(mut self) {
+        let applications: Vec<ApplicationId> = self.applications.iter().copied().collect();
+        for application in applications {
+            self.settle(application);
+        }
+        self.finish_applications();
+        self.finish_nodes();
+        let index = self.ctx.index;
+        for (id, before) in std::mem::take(&mut self.jobs) {
+            if let Some(record) = self.state.jobs.get_mut(&id)
+                && before.as_ref() != Some(&record.job)
+            {
+                record.generation = index;
+            }
+        }
+        self.state.applied = index;
+    }
+
+    /// Updates the routes, which depend on applications and their exposed instances.
+    fn finish_applications(&mut self) {
+        let index = self.ctx.index;
+        let mut rerouted = std::mem::take(&mut self.rewritten);
+        for (id, before) in &self.instances {
+            let before = before.as_ref();
+            let after = self.state.instances.get(id).map(InstanceBefore::of);
+            let backend = |side: Option<&InstanceBefore>| side.and_then(|side| side.backend);
+            if backend(before) != backend(after.as_ref())
+                && let Some(side) = after.as_ref().or(before)
+            {
+                rerouted.insert(side.application);
+            }
+        }
+        for id in rerouted {
+            self.finish_routes(id);
+        }
+        for id in std::mem::take(&mut self.applications) {
+            if let Some(application) = self.state.applications.get_mut(&id) {
+                let changed = std::mem::replace(&mut application.changed, index);
+                self.state.changed_applications.remove(&(changed, id));
+                self.state.changed_applications.insert((index, id));
+            }
+        }
+    }
+
+    fn finish_routes(&mut self, id: ApplicationId) {
+        let Some(application) = self.state.applications.get(&id) else {
+            return self.forget_routes(id);
+        };
+        let routes = self.state.routes_of(application);
+        let before = self.state.table.get(&id);
+        if before.is_none_or(BTreeMap::is_empty) && routes.is_empty() {
+            return;
+        }
+        if before != Some(&routes) {
+            let index = self.ctx.index;
+            self.state.table.insert(id, routes);
+            self.state.routes_generation = index;
+            let changed = self.state.route_changes.insert(id, index);
+            if let Some(changed) = changed {
+                self.state.changed_routes.remove(&(changed, id));
+            }
+            self.state.changed_routes.insert((index, id));
+        }
+    }
+
+    /// Removes the routes of a deleted application.
+    fn forget_routes(&mut self, id: ApplicationId) {
+        let state = &mut *self.state;
+        let routes = state.table.remove(&id).unwrap_or_default();
+        if !routes.is_empty() {
+            state.routes_generation = self.ctx.index;
+        }
+        if let Some(changed) = state.route_changes.remove(&id) {
+            state.changed_routes.remove(&(changed, id));
+        }
+    }
+
+    fn count_starting(&mut self, before: Option<NodeId>, after: Option<NodeId>) {
+        let mut change = |node: Option<NodeId>, change: fn(u64, u64) -> u64| {
+            let node = node.and_then(|node| self.state.nodes.get_mut(&node));
+            if let Some(starting) = node.and_then(|node| node.starting.as_mut()) {
+                *starting = change(*starting, 1);
+            }
+        };
+        change(before, u64::saturating_sub);
+        change(after, u64::saturating_add);
+    }
+
+    /// Updates an assignment if its instances' goals, its builds or the node itself have changed.
+    fn finish_nodes(&mut self) {
+        let index = self.ctx.index;
+        let mut reassigned: BTreeSet<NodeId> = BTreeSet::new();
+        for (id, before) in std::mem::take(&mut self.instances) {
+            let after = self.state.instances.get(&id).map(InstanceBefore::of);
+            let assigned = |side: &Option<InstanceBefore>| side.as_ref()?.assigned;
+            if assigned(&before) != assigned(&after) {
+                let nodes = assigned(&before).into_iter().chain(assigned(&after));
+                reassigned.extend(nodes.map(|(node, _)| node));
+            }
+            let starting = |side: &Option<InstanceBefore>| side.as_ref()?.starting;
+            if starting(&before) != starting(&after) {
+                self.count_starting(starting(&before), starting(&after));
+            }
+        }
+        let mut uncounted = Vec::new();
+        for (id, before) in std::mem::take(&mut self.nodes) {
+            if let Some(before) = &before {
+                self.state.changed_nodes.remove(&(before.changed, id));
+            }
+            let Some(node) = self.state.nodes.get_mut(&id) else {
+                continue;
+            };
+            let has_other_builds = before.is_none_or(|before| before.builds != node.builds);
+            if has_other_builds || reassigned.contains(&id) {
+                node.assignment_generation = index;
+            }
+            node.changed = index;
+            if self.altered.contains(&id) {
+                node.altered = index;
+            }
+            if node.starting.is_none() {
+                uncounted.push(id);
+            }
+            self.state.changed_nodes.insert((index, id));
+        }
+        for id in uncounted {
+            let count = self
+                .state
+                .nodes
+                .get(&id)
+                .map(|node| self.state.count_starting_on(node));
+            if let Some(node) = self.state.nodes.get_mut(&id) {
+                node.starting = count;
+            }
+        }
+    }
+}
