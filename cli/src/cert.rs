@@ -7,7 +7,7 @@ use clap::{Args, Subcommand, ValueHint};
 use common::api::NoQuery;
 use common::api::certificates::{
     ADD, AuthorityRequest, AuthorityView, CertificatesView, LIST, NewAuthority, NewCertificate,
-    NewCustomer, REMOVE, SET_AUTHORITY,
+    NewExternalAccount, REMOVE, SET_AUTHORITY,
 };
 use common::id::HostPattern;
 use common::secret::Secret;
@@ -134,8 +134,8 @@ async fn set_authority(
     arguments: &AuthorityArguments,
 ) -> Result<(), CommandError> {
     let doing = "choose the certificate authority";
-    let customer = |key_id: &String| -> Result<NewCustomer, CommandError> {
-        Ok(NewCustomer {
+    let customer = |key_id: &String| -> Result<NewExternalAccount, CommandError> {
+        Ok(NewExternalAccount {
             key_id: key_id.clone(),
             key: Secrets::new(doing).ask(&format!("Key of {key_id}"))?,
         })

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use agent::{NodeSettings, NodeTag};
 use clap::{Arg, ArgAction, Args as _, Command, FromArgMatches as _};
-use common::manifest::{Fault, Given, Setting};
+use common::manifest::{Fault, Setting, SettingValue};
 
 use self::flags::{ConfigurationArguments, NodeArguments};
 use crate::error::{CommandError, code};
@@ -128,16 +128,16 @@ fn value(flags: &Command, flag: &Arg, setting: &Setting) -> Result<NodeSettings,
     let takes_several = matches!(flag.get_action(), ArgAction::Append);
     let named;
     let texts = match &setting.value {
-        Given::Nothing => return Ok(NodeSettings::default()),
-        Given::Text(text) => std::slice::from_ref(text),
+        SettingValue::Nothing => return Ok(NodeSettings::default()),
+        SettingValue::Text(text) => std::slice::from_ref(text),
         // A flag cannot express this.
-        Given::List(texts) if texts.is_empty() && takes_several => {
+        SettingValue::List(texts) if texts.is_empty() && takes_several => {
             let empty = serde_json::json!({ setting.key.as_str(): [] });
             return serde_json::from_value(empty).map_err(|_| "found an empty list".to_owned());
         }
-        Given::List(texts) if takes_several => texts.as_slice(),
-        Given::List(_) => return Err("found a list; one value is allowed".to_owned()),
-        Given::Map(tags) if setting.key == TAGS => {
+        SettingValue::List(texts) if takes_several => texts.as_slice(),
+        SettingValue::List(_) => return Err("found a list; one value is allowed".to_owned()),
+        SettingValue::Map(tags) if setting.key == TAGS => {
             let tag = |(key, value): (&String, &serde_json::Value)| NodeTag {
                 key: key.clone(),
                 value: value.clone(),
@@ -147,7 +147,7 @@ fn value(flags: &Command, flag: &Arg, setting: &Setting) -> Result<NodeSettings,
                 ..NodeSettings::default()
             });
         }
-        Given::Map(limits) if setting.key == LIMITS => {
+        SettingValue::Map(limits) if setting.key == LIMITS => {
             let plain = |value: &serde_json::Value| match value {
                 serde_json::Value::String(text) => text.clone(),
                 other => other.to_string(),
@@ -158,7 +158,7 @@ fn value(flags: &Command, flag: &Arg, setting: &Setting) -> Result<NodeSettings,
                 .collect::<Vec<_>>();
             named.as_slice()
         }
-        Given::Map(_) => return Err("found a mapping; one value is allowed".to_owned()),
+        SettingValue::Map(_) => return Err("found a mapping; one value is allowed".to_owned()),
     };
     let name = flag.get_long().unwrap_or_default();
     let words = texts.iter().map(|text| format!("--{name}={text}"));

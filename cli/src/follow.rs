@@ -299,7 +299,7 @@ impl JobOutput<'_> {
     }
 
     fn show(&self, line: &[u8]) {
-        let line = heart::last_words::on_terminal(line);
+        let line = heart::last_output::on_terminal(line);
         self.connection.progress.line(&format!("    | {line}"));
         if !line.trim().is_empty() {
             self.last.replace(Some(line));

@@ -15,7 +15,7 @@ use common::person::PersonName;
 use pacemaker_client::fetch_authority;
 use pacemaker_client::tls::TlsError;
 
-use self::person::HowPerson;
+use self::person::LoginMethod;
 pub(crate) use self::secrets::Secrets;
 use crate::access::{Access, GlobalArguments, meant_url, read_authority, token_variable};
 use crate::connection::Connection;
@@ -126,11 +126,11 @@ async fn enter(
     let how = match arguments {
         LoginArguments {
             user: Some(name), ..
-        } => Some(HowPerson::Password(name.clone(), arguments.new_password)),
+        } => Some(LoginMethod::Password(name.clone(), arguments.new_password)),
         LoginArguments {
             invitation: true, ..
-        } => Some(HowPerson::Invitation),
-        LoginArguments { device: true, .. } => Some(HowPerson::Device),
+        } => Some(LoginMethod::Invitation),
+        LoginArguments { device: true, .. } => Some(LoginMethod::Device),
         _ => None,
     };
     if let Some(how) = how {

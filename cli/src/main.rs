@@ -26,7 +26,7 @@ mod follow;
 mod git;
 mod init;
 mod job;
-mod last_words;
+mod last_output;
 mod login;
 mod logs;
 mod man_pages;

@@ -125,7 +125,7 @@ impl Source {
     ) -> Result<Self, CommandError> {
         let text = given.to_string_lossy();
         if is_repository(&text) {
-            let wanted = Wanted {
+            let wanted = RemoteRevision {
                 address: &text,
                 branch,
                 commit,
@@ -157,7 +157,7 @@ impl Source {
 
 /// What to fetch from a remote repository.
 #[derive(Debug)]
-pub(crate) struct Wanted<'a> {
+pub(crate) struct RemoteRevision<'a> {
     pub(crate) address: &'a str,
     /// A branch or tag; the main branch by default.
     pub(crate) branch: Option<&'a str>,
@@ -180,7 +180,7 @@ fn is_repository(text: &str) -> bool {
     is_address || (is_short && !Path::new(text).exists())
 }
 
-impl Wanted<'_> {
+impl RemoteRevision<'_> {
     /// Fetches the repository with git or Mercurial.
     pub(crate) fn fetch(&self) -> Result<Source, CommandError> {
         let doing = format!("fetch {}", without_password(self.address));

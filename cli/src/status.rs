@@ -10,7 +10,7 @@ use host::printable;
 
 use crate::connection::Connection;
 use crate::error::CommandError;
-use crate::last_words;
+use crate::last_output;
 use crate::output::{ago, table, word};
 use crate::suggestion::{typed, typed_application, typed_in};
 
@@ -30,7 +30,7 @@ pub(crate) async fn run(
         let view = connection.application(name).await?;
         let last_words = match connection.output.is_json() {
             true => Vec::new(),
-            false => last_words::of(connection, &view, view.last_gone(1)).await,
+            false => last_output::of(connection, &view, view.last_gone(1)).await,
         };
         return connection
             .output

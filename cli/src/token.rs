@@ -90,7 +90,7 @@ async fn list(connection: &Connection) -> Result<Vec<TokenView>, CommandError> {
 
 /// A new token, as it is printed.
 #[derive(Serialize)]
-struct Created {
+struct TokenOutput {
     token: String,
     #[serde(flatten)]
     view: TokenView,
@@ -113,8 +113,8 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Result<
         .change(&CREATE, (), &request, Some(&idempotency_key()?))
         .await
         .map_err(connection.failed(doing))?;
-    let created = Created { token, view };
-    connection.output.result(&created, |Created { token, view }| {
+    let created = TokenOutput { token, view };
+    connection.output.result(&created, |TokenOutput { token, view }| {
         format!(
             "{token}\n\nThis is the token of `{}`, which is not shown again. It has the role `{}` for {}.\nTo use it: pm login {} --token-stdin\n",
             view.name,

@@ -43,7 +43,7 @@ enum View {
 /// The statistics to show.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
-enum Shown {
+enum TopSelection {
     Applications(Statistics),
     Instances(Statistics),
     Nodes(NodeStatistics),
@@ -62,7 +62,7 @@ pub(crate) async fn run(
     let is_once = arguments.once || connection.output.is_json();
     let shown = view.look(connection).await?;
     if is_once || !std::io::stdout().is_terminal() {
-        return connection.output.result(&shown, Shown::text);
+        return connection.output.result(&shown, TopSelection::text);
     }
     let mut screen = Screen::open();
     screen.show(&shown.text())?;
@@ -78,7 +78,7 @@ pub(crate) async fn run(
 }
 
 impl View {
-    async fn look(self, connection: &Connection) -> Result<Shown, CommandError> {
+    async fn look(self, connection: &Connection) -> Result<TopSelection, CommandError> {
         let client = &connection.client;
         let mut query = StatisticsQuery {
             last: Some(SECONDS),
@@ -88,21 +88,24 @@ impl View {
         let shown = match self {
             Self::Applications => {
                 let seen = client.get(&APPLICATIONS, (), &query).await;
-                seen.map(Shown::Applications)
+                seen.map(TopSelection::Applications)
             }
             Self::Instances(application) => {
                 query.application = Some(application);
                 query.by = Some(SeriesOf::Instance);
                 let seen = client.get(&APPLICATIONS, (), &query).await;
-                seen.map(Shown::Instances)
+                seen.map(TopSelection::Instances)
             }
-            Self::Nodes => client.get(&NODES, (), &query).await.map(Shown::Nodes),
+            Self::Nodes => client
+                .get(&NODES, (), &query)
+                .await
+                .map(TopSelection::Nodes),
         };
         shown.map_err(connection.failed(APPLICATIONS.action))
     }
 }
 
-impl Shown {
+impl TopSelection {
     fn text(&self) -> String {
         match self {
             Self::Applications(statistics) => tables::applications(statistics),

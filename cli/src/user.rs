@@ -6,7 +6,7 @@ mod role;
 
 use clap::Subcommand;
 use common::api::NoQuery;
-use common::api::people::{GROUPS, GroupView, LIST, LogsIn, PersonView, RoleView};
+use common::api::people::{GROUPS, GroupView, LIST, LoginKind, PersonView, RoleView};
 use common::api::sessions::{WHO, WhoView};
 use common::person::PersonName;
 use common::time::Timestamp;
@@ -153,10 +153,10 @@ fn all_in_words(roles: &[RoleView]) -> String {
 
 fn logs_in(person: &PersonView) -> String {
     match (person.logs_in, person.invited_until) {
-        (LogsIn::Invited, Some(end)) => format!("an invitation ({})", in_future(end)),
-        (LogsIn::Invited, None) => "nothing yet".to_owned(),
-        (LogsIn::Password, _) => "a password".to_owned(),
-        (LogsIn::Provider, _) => "the browser".to_owned(),
+        (LoginKind::Invited, Some(end)) => format!("an invitation ({})", in_future(end)),
+        (LoginKind::Invited, None) => "nothing yet".to_owned(),
+        (LoginKind::Password, _) => "a password".to_owned(),
+        (LoginKind::Provider, _) => "the browser".to_owned(),
     }
 }
 

@@ -8,7 +8,7 @@ use host::printable;
 
 use crate::connection::Connection;
 use crate::error::CommandError;
-use crate::last_words;
+use crate::last_output;
 use crate::value;
 
 /// Arguments of `pm why`.
@@ -77,7 +77,7 @@ pub(crate) async fn run(
         let current = view.current.unwrap_or_default();
         let gone = view.last_gone(1).into_iter();
         let gone = gone.filter(|gone| gone.version <= current);
-        let lines = last_words::of(connection, view, gone).await;
+        let lines = last_output::of(connection, view, gone).await;
         explanation.lines.extend(lines);
     }
     connection.output.result(&explanation, human)

@@ -72,7 +72,7 @@ pub const LOG_END: &str = "pm-log-end";
 /// Its value explains this in words.
 pub const STALE: &str = "pm-stale";
 /// Request header, set by a node that forwards a request from its router: the client's address, a space, and the [key
-/// that proves it](nodes::DoorKey). Without a valid key, this header and all `X-Forwarded-*` headers are ignored.
+/// that proves it](nodes::ApiProxyKey). Without a valid key, this header and all `X-Forwarded-*` headers are ignored.
 pub const VISITOR: &str = "pm-visitor";
 /// Header of the response to a report: `true` while the node is being drained.
 pub const DRAINING: &str = "pm-draining";

@@ -88,11 +88,11 @@ fn split(command: &str) -> Result<Vec<String>, LaunchError> {
 
 /// A word of a command, with how each character was written.
 #[derive(Debug, Default)]
-pub(crate) struct Word(Vec<(char, Written)>);
+pub(crate) struct Word(Vec<(char, Quoting)>);
 
 /// How a character was written, which determines how a shell interprets it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Written {
+pub(crate) enum Quoting {
     /// Without quotation marks.
     Bare,
     /// In double quotation marks, where a shell still replaces variables.
@@ -102,12 +102,12 @@ pub(crate) enum Written {
 }
 
 impl Word {
-    fn push(&mut self, character: char, written: Written) {
+    fn push(&mut self, character: char, written: Quoting) {
         self.0.push((character, written));
     }
 
     /// The word, with all unwanted characters replaced by NUL.
-    pub(crate) fn as_read(&self, is_wanted: impl Fn(Written) -> bool) -> String {
+    pub(crate) fn as_read(&self, is_wanted: impl Fn(Quoting) -> bool) -> String {
         let characters = self.0.iter();
         characters
             .map(|(character, written)| {
@@ -133,10 +133,10 @@ pub(crate) fn written(command: &str) -> Result<Vec<Word>, LaunchError> {
             '"' => double_quoted(&mut characters, word.get_or_insert_default())?,
             '\\' => match characters.next() {
                 Some('\n') => {}
-                Some(quoted) => word.get_or_insert_default().push(quoted, Written::Literal),
+                Some(quoted) => word.get_or_insert_default().push(quoted, Quoting::Literal),
                 None => return Err(LaunchError::TrailingBackslash),
             },
-            plain => word.get_or_insert_default().push(plain, Written::Bare),
+            plain => word.get_or_insert_default().push(plain, Quoting::Bare),
         }
     }
     words.extend(word);
@@ -148,7 +148,7 @@ fn single_quoted(characters: &mut Chars<'_>, word: &mut Word) -> Result<(), Laun
         if character == '\'' {
             return Ok(());
         }
-        word.push(character, Written::Literal);
+        word.push(character, Quoting::Literal);
     }
     Err(LaunchError::OpenQuote { quote: '\'' })
 }
@@ -158,15 +158,15 @@ fn double_quoted(characters: &mut Chars<'_>, word: &mut Word) -> Result<(), Laun
         match character {
             '"' => return Ok(()),
             '\\' => match characters.next() {
-                Some(quoted @ ('$' | '`' | '"' | '\\')) => word.push(quoted, Written::Literal),
+                Some(quoted @ ('$' | '`' | '"' | '\\')) => word.push(quoted, Quoting::Literal),
                 Some('\n') => {}
                 Some(plain) => {
-                    word.push('\\', Written::Literal);
-                    word.push(plain, Written::Literal);
+                    word.push('\\', Quoting::Literal);
+                    word.push(plain, Quoting::Literal);
                 }
                 None => break,
             },
-            plain => word.push(plain, Written::Double),
+            plain => word.push(plain, Quoting::Double),
         }
     }
     Err(LaunchError::OpenQuote { quote: '"' })

@@ -45,7 +45,7 @@ use crate::id::InstanceTypeName;
 pub use check::{is_reserved_variable, variable_name};
 pub use render::render_faults;
 pub use schema::schema;
-pub use settings::{Given, Setting, settings};
+pub use settings::{Setting, SettingValue, settings};
 pub use suggest::nearest;
 
 use fault::Faults;

@@ -16,7 +16,7 @@ mod moment;
 mod window;
 
 pub use amount::{Amount, Machine};
-pub use codec::{Damaged, FORMAT};
+pub use codec::{DecodeError, FORMAT};
 pub use latency::{BUCKETS, Latency, bucket};
 pub use moment::{Moment, Record, Subject};
 pub use window::{Question, Window};

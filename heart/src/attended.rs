@@ -20,7 +20,7 @@ const KNOWN_MAX: usize = 200;
 
 /// The commands that have callers, by job.
 #[derive(Debug, Default)]
-pub(crate) struct Attended(watch::Sender<BTreeMap<JobId, AttendedCommand>>);
+pub(crate) struct AttendedCommands(watch::Sender<BTreeMap<JobId, AttendedCommand>>);
 
 #[derive(Clone, Debug)]
 struct AttendedCommand {
@@ -28,7 +28,7 @@ struct AttendedCommand {
     end: Option<RunEnd>,
 }
 
-impl Attended {
+impl AttendedCommands {
     /// Records that a command's caller has connected.
     pub(crate) fn begin(&self, job: JobId, cancelled: CancellationToken) {
         self.0.send_modify(|known| {
@@ -111,7 +111,7 @@ mod tests {
 
     #[tokio::test]
     async fn job_learns_of_the_end_whoever_comes_first() {
-        let attended = Attended::default();
+        let attended = AttendedCommands::default();
         attended.begin(JOB, CancellationToken::new());
         attended.end(JOB, &ended(0));
         let never = CancellationToken::new();
@@ -127,7 +127,7 @@ mod tests {
 
     #[tokio::test]
     async fn job_that_is_aborted_ends_its_command() {
-        let attended = Attended::default();
+        let attended = AttendedCommands::default();
         let (command, job) = (CancellationToken::new(), CancellationToken::new());
         attended.begin(JOB, command.clone());
         job.cancel();

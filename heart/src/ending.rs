@@ -10,7 +10,7 @@ use common::time::{Span, Timestamp};
 
 use crate::clock::wall_clock;
 use crate::directories::WorkDirectory;
-use crate::last_words;
+use crate::last_output;
 use crate::sandbox::{Refused, in_words};
 use crate::shim::{
     Ending, ExitRecord, LogLimits, ProcessRecord, StoredSpecification, diagnosis, log,
@@ -132,7 +132,7 @@ pub(crate) fn last_words(run_directory: &Path) -> String {
 }
 
 fn last_words_of(stored: &StoredSpecification) -> String {
-    last_words::since(&stored.specification.log_directory, stored.log_start)
+    last_output::since(&stored.specification.log_directory, stored.log_start)
 }
 
 /// How long a run lasted, from the time of the shim's first record to the end.

@@ -25,7 +25,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::attended::Attended;
+use crate::attended::AttendedCommands;
 use crate::config::Config;
 use crate::crash_point::Crash;
 use crate::directories::Directories;
@@ -73,7 +73,7 @@ pub(crate) struct Shared {
     pub(crate) crash: Crash,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) shutdown: CancellationToken,
-    pub(crate) attended: Attended,
+    pub(crate) attended: AttendedCommands,
     events: mpsc::Sender<Event>,
     tasks: TaskTracker,
     /// The instances whose processes are being killed.
@@ -120,7 +120,7 @@ impl Executor {
             crash,
             metrics,
             shutdown,
-            attended: Attended::default(),
+            attended: AttendedCommands::default(),
             events,
             tasks: TaskTracker::new(),
             kills: Mutex::default(),

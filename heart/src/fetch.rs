@@ -31,7 +31,7 @@ use crate::crash_point::{Crash, CrashPoint};
 use crate::directories::Directories;
 use crate::failure::{failure, failure_of};
 use crate::room::{Room, megabytes, shares_blocks};
-pub(crate) use cache::About;
+pub(crate) use cache::PackageMetadata;
 
 /// Packages fetched and unpacked at once: enough to saturate the network and one core.
 const FETCHES_AT_ONCE: usize = 4;
@@ -88,7 +88,7 @@ impl Lease {
         let package = self.packages.directories.package(&self.digest);
         let place = target.parent().expect("a copy has a name");
         let room = self.packages.room(place)?;
-        let about = About::read(&package).map_err(|error| room.failure(&error))?;
+        let about = PackageMetadata::read(&package).map_err(|error| room.failure(&error))?;
         let is_tight = room.left() < about.bytes.saturating_mul(ROOMY_COPIES);
         let tight_copy = &self.packages.tight_copy;
         let _alone = is_tight.then(|| tight_copy.lock().unwrap_or_else(PoisonError::into_inner));
@@ -311,15 +311,15 @@ impl Packages {
                 remove_if_present(debris).map_err(|error| room.failure(&error))?;
             }
             Err(match &error {
-                Unusable::Archive(UnpackError::LimitExceeded { limit, .. })
+                UnusablePackage::Archive(UnpackError::LimitExceeded { limit, .. })
                     if error.is_for_lack_of_room(&limits) =>
                 {
                     let needed = limit.saturating_add(package.size);
                     room.shortage(&format!("needs more than {}", megabytes(needed)))
                 }
-                Unusable::Archive(UnpackError::StorageFull { .. }) => room.is_used_up(),
-                Unusable::Archive(error) => unpack_failure(error),
-                Unusable::Disk(error) => room.failure(error),
+                UnusablePackage::Archive(UnpackError::StorageFull { .. }) => room.is_used_up(),
+                UnusablePackage::Archive(error) => unpack_failure(error),
+                UnusablePackage::Disk(error) => room.failure(error),
             })
         })
         .await
@@ -331,13 +331,13 @@ impl Packages {
         package: &PackageReference,
         file: &Path,
         limits: &Limits,
-    ) -> Result<(), Unusable> {
+    ) -> Result<(), UnusablePackage> {
         remove_if_present(partial)?;
         std::fs::create_dir_all(partial)?;
         let archive = std::fs::File::open(file)?;
         let summary = package::unpack(archive, &partial.join("tree"), limits)?;
         self.crash.at(CrashPoint::AfterUnpack);
-        About::new(&summary, self.boot_id.clone()).write(partial)?;
+        PackageMetadata::new(&summary, self.boot_id.clone()).write(partial)?;
         std::fs::rename(partial, self.directories.package(&package.digest))?;
         self.crash.at(CrashPoint::AfterRename);
         std::fs::remove_file(file)?;
@@ -347,14 +347,14 @@ impl Packages {
 
 /// Why a downloaded package cannot be used.
 #[derive(Debug, thiserror::Error)]
-enum Unusable {
+enum UnusablePackage {
     #[error(transparent)]
     Archive(#[from] UnpackError),
     #[error(transparent)]
     Disk(#[from] std::io::Error),
 }
 
-impl Unusable {
+impl UnusablePackage {
     /// True if more disk space would help. `limits` are those that it was unpacked with.
     fn is_for_lack_of_room(&self, limits: &Limits) -> bool {
         match self {

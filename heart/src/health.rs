@@ -3,13 +3,13 @@
 //! A type with a port is ready when one of its own processes listens on it at the address that routers and crons use,
 //! and its health path, if the manifest has one, answers with a status below 400. A standalone type is ready when it
 //! has lived long enough. Later, a process is reported if it stops listening for a while, or if the machine's address
-//! changes and it still listens only on the old one. Its health path is checked as long as it runs ([`Course`]).
+//! changes and it still listens only on the old one. Its health path is checked as long as it runs ([`HealthState`]).
 //! Nothing here restarts anything: it only reports.
 
 mod bind_option;
-mod course;
+mod check;
 mod probe;
-mod question;
+mod state;
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -28,8 +28,8 @@ use crate::listening::{
     ports_of,
 };
 use crate::shim::ProcessIdentity;
-pub(crate) use course::{Course, Verdict};
-use question::Question;
+use check::HealthCheck;
+pub(crate) use state::{HealthState, Verdict};
 
 /// The pause after the first health probe; it doubles each time, up to the manifest's interval.
 const FIRST_PROBE_PAUSE: Duration = Duration::from_millis(5);
@@ -55,7 +55,7 @@ pub(crate) enum StartCheck {
         /// The time limit.
         within: Span,
         /// The health check, if there is one.
-        health: Option<Question>,
+        health: Option<HealthCheck>,
         /// The usual option to set this program's address, if known.
         bind_option: Option<&'static str>,
     },
@@ -68,7 +68,7 @@ impl StartCheck {
             Some(port) if !assigned.standalone => Self::Listens {
                 at: SocketAddr::new(address, port),
                 within: assigned.start_timeout,
-                health: Question::of(assigned),
+                health: HealthCheck::of(assigned),
                 bind_option: bind_option::of(&assigned.runtime.program),
             },
             Some(_) | None => Self::Lives(assigned.standalone_wait),
@@ -258,7 +258,7 @@ async fn listens(
     }
 }
 
-async fn answers(question: &Question, at: SocketAddr, limit: Limit) -> Result<(), Failure> {
+async fn answers(question: &HealthCheck, at: SocketAddr, limit: Limit) -> Result<(), Failure> {
     let longest = question.spec.interval.duration().max(FIRST_PROBE_PAUSE);
     let mut backoff = Backoff::new(FIRST_PROBE_PAUSE, longest);
     loop {

@@ -29,12 +29,12 @@ const STORE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration
 pub(crate) struct KeptAssignment {
     path: PathBuf,
     key: Arc<DiskKey>,
-    unstored: Option<Unstored>,
+    unstored: Option<UnsyncedAssignment>,
 }
 
 /// The newest assignment, which would not survive a power cut yet.
 #[derive(Debug)]
-struct Unstored {
+struct UnsyncedAssignment {
     assignment: Arc<Assignment>,
     /// False if it could not be written.
     is_written: bool,
@@ -47,7 +47,7 @@ struct Unstored {
 impl KeptAssignment {
     /// Starts with the assignment that was [loaded](load), which the last heart may not have flushed.
     pub(crate) fn new(path: PathBuf, key: Arc<DiskKey>, loaded: Option<Arc<Assignment>>) -> Self {
-        let unstored = loaded.map(|assignment| Unstored {
+        let unstored = loaded.map(|assignment| UnsyncedAssignment {
             assignment,
             is_written: false,
             at: Instant::now() + SYNC_AFTER,
@@ -68,7 +68,7 @@ impl KeptAssignment {
             tracing::error!(%error, "could not write the assignment to disk: retrying");
         }
         let planned = self.unstored.take();
-        self.unstored = Some(Unstored {
+        self.unstored = Some(UnsyncedAssignment {
             assignment: Arc::clone(assignment),
             is_written: written.is_ok(),
             at: planned

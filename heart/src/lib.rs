@@ -22,7 +22,7 @@
 
 pub mod config;
 pub mod crash_point;
-pub mod last_words;
+pub mod last_output;
 pub mod local;
 mod one_off;
 pub mod plan;

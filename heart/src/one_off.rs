@@ -1,7 +1,7 @@
 //! One-off commands, each in its own instance, connected to the caller's terminal or pipes.
 //!
 //! ```text
-//! frames in ──► input ──► process in its sandbox ──► output ──► blotter ──► frames out
+//! frames in ──► input ──► process in its sandbox ──► output ──► masker ──► frames out
 //! ```
 //! The instance is in no assignment and no journal. It ends with the command, or when its caller disconnects. If the
 //! heart is killed, the next one removes what is left, like any instance that is not in the journal.
@@ -29,7 +29,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::environment;
 use crate::execute::{Executor, Launch, OneOff};
 use crate::runs;
-use crate::shim::log::{Blotter, Masks};
+use crate::shim::log::{Masker, Masks};
 use crate::shim::{Ending, ExitRecord, ProcessRecord, Streams};
 
 /// The limit of one-off commands per node; each costs as much as an instance.
@@ -136,7 +136,7 @@ async fn carry_out(
     }
     let directory = executor.directories.instance(assigned.id);
     let secrets = environment::secrets_of(&assigned);
-    let masks = tokio::task::spawn_blocking(move || Masks::of(secrets.blotted()).map(Arc::new));
+    let masks = tokio::task::spawn_blocking(move || Masks::of(secrets.masked()).map(Arc::new));
     let masks = masks.await.map_err(|error| {
         let text = format!("could not prepare the masking of secrets: {error}");
         crate::failure::failure(common::instance::FailureCode::LaunchFailed, text)
@@ -150,7 +150,7 @@ async fn carry_out(
         Some(inputs) => executor.start_beside(inputs, &assigned, one_off).await?,
         None => executor.start(alone(assigned, one_off, cancelled)).await?,
     };
-    let Ours {
+    let ParentStreams {
         input: writer,
         outputs,
         size,
@@ -165,8 +165,8 @@ async fn carry_out(
     let printing = outputs.into_iter().map(|(kind, file)| {
         let is_kept = keeps_output && kind == FrameKind::Output;
         let masks = masks.clone().filter(|_| !is_kept);
-        let blotter = masks.map(Blotter::new);
-        tokio::spawn(print(kind, file, (blotter, held_back), sender.clone()))
+        let masker = masks.map(Masker::new);
+        tokio::spawn(print(kind, file, (masker, held_back), sender.clone()))
     });
     follow(&process, printing.collect(), cancelled).await;
     // Keep the command's input open until here: otherwise, a program could mistake half of a dump for a complete one.
@@ -235,19 +235,19 @@ fn end_of(run_directory: &std::path::Path) -> RunEnd {
 }
 
 /// Our ends of a process's streams.
-struct Ours {
+struct ParentStreams {
     input: Option<File>,
     outputs: Vec<(FrameKind, File)>,
     /// The terminal whose size the caller may change; none for pipes.
     size: Option<OwnedFd>,
 }
 
-fn of_pipes() -> io::Result<(Streams, Ours)> {
+fn of_pipes() -> io::Result<(Streams, ParentStreams)> {
     let pipe = || pipe_with(PipeFlags::CLOEXEC);
     let ((read_input, input), (output, write_output), (errors, write_errors)) =
         (pipe()?, pipe()?, pipe()?);
     let theirs = Streams::new([read_input, write_output, write_errors], false);
-    let ours = Ours {
+    let ours = ParentStreams {
         input: Some(input.into()),
         outputs: vec![
             (FrameKind::Output, output.into()),
@@ -258,7 +258,7 @@ fn of_pipes() -> io::Result<(Streams, Ours)> {
     Ok((theirs, ours))
 }
 
-fn of_terminal(terminal: &Terminal) -> io::Result<(Streams, Ours)> {
+fn of_terminal(terminal: &Terminal) -> io::Result<(Streams, ParentStreams)> {
     let size = Winsize {
         ws_row: terminal.size.rows,
         ws_col: terminal.size.columns,
@@ -271,7 +271,7 @@ fn of_terminal(terminal: &Terminal) -> io::Result<(Streams, Ours)> {
     }
     let (second, third) = (pair.slave.try_clone()?, pair.slave.try_clone()?);
     let theirs = Streams::new([pair.slave, second, third], true);
-    let ours = Ours {
+    let ours = ParentStreams {
         input: Some(pair.master.try_clone()?.into()),
         outputs: vec![(FrameKind::Output, pair.master.try_clone()?.into())],
         size: Some(pair.master),
@@ -328,7 +328,7 @@ async fn feed(
 async fn print(
     kind: FrameKind,
     mut file: File,
-    (mut blotter, held_back): (Option<Blotter>, Duration),
+    (mut masker, held_back): (Option<Masker>, Duration),
     sender: mpsc::Sender<Bytes>,
 ) {
     let (pieces, mut arrived) = mpsc::channel::<Vec<u8>>(PIECES_WAITING);
@@ -345,10 +345,10 @@ async fn print(
         let piece = tokio::time::timeout(held_back, arrived.recv()).await;
         let mut output = Vec::new();
         let is_over = matches!(piece, Ok(None));
-        match (&mut blotter, piece) {
+        match (&mut masker, piece) {
             (None, Ok(Some(piece))) => output = piece,
-            (Some(blotter), Ok(Some(piece))) => blotter.pass(&piece, &mut output),
-            (Some(blotter), Ok(None) | Err(_)) => blotter.finish(&mut output),
+            (Some(masker), Ok(Some(piece))) => masker.pass(&piece, &mut output),
+            (Some(masker), Ok(None) | Err(_)) => masker.finish(&mut output),
             (None, Ok(None) | Err(_)) => {}
         }
         if !output.is_empty() && sender.send(frame(kind, &output).into()).await.is_err() || is_over

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::ending::describe;
 use crate::failure::{failure, failure_of};
-use crate::last_words;
+use crate::last_output;
 use crate::runs::{self, Runs};
 use crate::sandbox::{Mount, SCRIPT, Sandbox};
 use crate::shim::{
@@ -89,7 +89,7 @@ impl Scripts<'_> {
         let start = shim::log::length(&self.log_directory).unwrap_or(0);
         for script in self.scripts {
             if let Err(mut failure) = self.run_one(script, runs, deadline, cancelled).await {
-                failure.output_tail = last_words::since(&self.log_directory, start);
+                failure.output_tail = last_output::since(&self.log_directory, start);
                 return Err(failure);
             }
         }

@@ -27,7 +27,7 @@ const MOST: usize = 900;
 
 /// The parameters of a history.
 #[derive(Clone, Debug)]
-pub struct Writing {
+pub struct HistoryOptions {
     /// The prefix of the names to write, unique among the histories of a cluster.
     pub name: String,
     /// The number of concurrent writers.
@@ -38,7 +38,7 @@ pub struct Writing {
     pub most: usize,
 }
 
-impl Writing {
+impl HistoryOptions {
     /// A few concurrent writes, for some forty seconds.
     #[must_use]
     pub fn steady(name: &str) -> Self {
@@ -77,24 +77,24 @@ pub struct History {
 #[derive(Debug)]
 struct Shared {
     record: Mutex<Record>,
-    writing: Writing,
+    writing: HistoryOptions,
     stop: CancellationToken,
 }
 
 /// The results of the writes.
 #[derive(Clone, Debug)]
 pub struct Record {
-    writing: Writing,
+    writing: HistoryOptions,
     /// The number of writes that were started.
     attempted: usize,
     /// The start and end of each acknowledged write, and its number.
-    acknowledged: Vec<Acknowledged>,
+    acknowledged: Vec<AcknowledgedWrite>,
     /// Answers that no pacemaker may give.
     contradictions: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Acknowledged {
+struct AcknowledgedWrite {
     number: usize,
     began: Instant,
     ended: Instant,
@@ -103,7 +103,7 @@ struct Acknowledged {
 impl History {
     /// Starts the writers, each with another one of these pacemakers.
     #[must_use]
-    pub fn start(clients: &[Client], writing: &Writing) -> Self {
+    pub fn start(clients: &[Client], writing: &HistoryOptions) -> Self {
         let stop = CancellationToken::new();
         let record = Record {
             writing: writing.clone(),
@@ -206,7 +206,7 @@ async fn write_on(clients: Vec<Client>, shared: Arc<Shared>) {
                 record.contradictions.push(format!("{contradiction:#}"));
                 continue;
             }
-            shared.record().acknowledged.push(Acknowledged {
+            shared.record().acknowledged.push(AcknowledgedWrite {
                 number,
                 began,
                 ended: Instant::now(),

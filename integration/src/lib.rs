@@ -25,7 +25,7 @@ pub use application::TestApp;
 pub use balancer::{Balancer, Requests};
 pub use cluster::Cluster;
 pub use dev_process::{DevOptions, DevProcess};
-pub use history::{History, Record, Writing};
+pub use history::{History, HistoryOptions, Record};
 pub use http::{Connection, HttpResponse};
 pub use load::{Load, Tally};
 pub use namespace_cluster::{ALL_ROLES, NamespaceCluster};

@@ -70,14 +70,14 @@ pub struct NamespaceCluster {
 
 /// The output of `pm cluster init --format json`.
 #[derive(Deserialize)]
-struct Initialised {
+struct InitOutput {
     token: String,
     administrator_token: String,
 }
 
 /// The output of `pm cluster token --format json`.
 #[derive(Deserialize)]
-struct TokenMade {
+struct TokenOutput {
     token: String,
 }
 
@@ -171,7 +171,7 @@ impl NamespaceCluster {
             .map(drop)
     }
 
-    async fn initialise(&self, machine: u8, config: &str) -> Result<Initialised> {
+    async fn initialise(&self, machine: u8, config: &str) -> Result<InitOutput> {
         let (data, api) = (self.data(machine), self.api(machine).to_string());
         let data = data.to_str().context("the directory's name is UTF-8")?;
         let name = machine::name(machine);
@@ -196,7 +196,7 @@ impl NamespaceCluster {
     /// # Errors
     /// When the cluster refuses.
     pub async fn make_token(&self, roles: &str) -> Result<String> {
-        let said: TokenMade = self
+        let said: TokenOutput = self
             .pm(&[
                 "cluster", "token", "--roles", roles, "--ttl", "1h", "--format", "json",
             ])

@@ -38,9 +38,9 @@ use self::disk::{GRACE, blocking};
 pub(crate) use self::fetch::{FetchError, Fetches};
 pub(crate) use self::growing::AppendError;
 pub use self::job_logs::JOB_LOG_MAX_BYTES;
-pub(crate) use self::job_logs::{Chunk, Forwarded, JobLogs, ShareError};
-use self::packages::Needless;
+pub(crate) use self::job_logs::{Chunk, ForwardOutcome, JobLogs, ShareError};
 pub(crate) use self::packages::Packages;
+use self::packages::UnusedPackages;
 pub(crate) use self::push::PushError;
 pub(crate) use self::whole::{Incoming, ReceiveError, Received};
 use crate::metrics::Metrics;
@@ -94,7 +94,7 @@ impl Blobs {
 
     async fn collect(&self, replica: &Arc<Replica>, proposer: &Proposer) {
         let begun = Instant::now();
-        let mut needless = Needless::default();
+        let mut needless = UnusedPackages::default();
         let mut interval = tokio::time::interval(COLLECT_INTERVAL);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

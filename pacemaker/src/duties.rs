@@ -140,9 +140,9 @@ mod tests {
 
     /// Three tasks, of which the first attempt panics and the second fails.
     #[derive(Clone)]
-    struct Unlucky(Arc<[AtomicU32; 3]>);
+    struct FailingDuty(Arc<[AtomicU32; 3]>);
 
-    impl Duty for Unlucky {
+    impl Duty for FailingDuty {
         type Key = usize;
         type Task = usize;
         const AT_ONCE: usize = 2;
@@ -164,7 +164,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn tasks_are_repeated_until_they_are_done_a_few_at_once() {
-        let duty = Unlucky(Arc::default());
+        let duty = FailingDuty(Arc::default());
         let attempts = || {
             let attempts = duty.0.iter();
             attempts

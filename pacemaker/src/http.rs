@@ -83,11 +83,11 @@ use crate::authority::Authority;
 use crate::blobs::{CronLogs, JobLogs, Packages};
 use crate::http::authentication::Gate;
 use crate::http::authentication::Guesses;
-pub(crate) use crate::http::authentication::{Attempts, Uses};
+pub(crate) use crate::http::authentication::{Attempts, TokenUses};
 pub(crate) use crate::http::certificates::Certificates;
 use crate::http::endpoint::Route;
 use crate::http::error::{ApiResult, Failure};
-use crate::http::fresh::Fresh;
+use crate::http::fresh::ReadBarrier;
 use crate::leader::Leader;
 use crate::membership::Members;
 use crate::metrics::Metrics;
@@ -137,7 +137,7 @@ pub(crate) struct Api {
     /// Signs certificates; none in clusters without certificates.
     pub(crate) authority: Option<Arc<Authority>>,
     /// Records which tokens are used.
-    pub(crate) uses: Uses,
+    pub(crate) uses: TokenUses,
     /// Limits attempts with wrong tokens.
     pub(crate) attempts: Attempts,
     /// What the login endpoints need.
@@ -209,7 +209,7 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
             route: declared.path,
         };
         let handler = if declared.is_fresh {
-            let fresh = Fresh {
+            let fresh = ReadBarrier {
                 api: Arc::clone(api),
                 is_watch: declared.is_watch(),
             };

@@ -9,9 +9,9 @@
 //!
 //! It changes the state only by proposing commands, and does not trust its own plan.
 
-mod ask;
-mod heard;
 mod probe;
+mod reach_checks;
+mod reports;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,9 +27,9 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use crate::leader::ask::Asker;
-use crate::leader::heard::Heard;
 use crate::leader::probe::Prober;
+use crate::leader::reach_checks::ReachChecker;
+use crate::leader::reports::LatestReports;
 use crate::metrics::{Metrics, SightingLabel};
 use crate::peer::{PeerResponse, Request};
 use crate::raft::{Proposer, Status};
@@ -160,7 +160,7 @@ pub(crate) struct LeaderLoop {
     replica: Arc<Replica>,
     metrics: Metrics,
     inbox: mpsc::Receiver<Message>,
-    heard: Heard,
+    heard: LatestReports,
     planner: Planner,
     /// Set while this pacemaker leads and has caught up.
     leading: Option<Status>,
@@ -170,7 +170,7 @@ pub(crate) struct LeaderLoop {
     /// True if the last plan could not be proposed.
     is_refused: bool,
     prober: Prober,
-    asker: Asker,
+    asker: ReachChecker,
 }
 
 impl LeaderLoop {
@@ -191,14 +191,14 @@ impl LeaderLoop {
             replica,
             metrics,
             inbox,
-            heard: Heard::default(),
+            heard: LatestReports::default(),
             planner: Planner::default(),
             leading: None,
             streak: 0,
             idle: 0,
             is_refused: false,
             prober: Prober::new(nodes.clone()),
-            asker: Asker::new(nodes),
+            asker: ReachChecker::new(nodes),
         };
         (leader, leader_loop)
     }
@@ -212,7 +212,7 @@ impl LeaderLoop {
         observing.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut looking = tokio::time::interval(probe::LOOK_INTERVAL);
         looking.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut asking = tokio::time::interval(ask::INTERVAL);
+        let mut asking = tokio::time::interval(reach_checks::INTERVAL);
         asking.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut deadline = None;
         let mut passed = Instant::now();

@@ -32,7 +32,6 @@
 //! resolves with an error, and the caller must end the process, so that its supervisor restarts it. This loses nothing
 //! that was acknowledged.
 
-mod answering;
 mod authority;
 mod backups;
 mod blobs;
@@ -54,6 +53,7 @@ mod one_off;
 mod openid;
 mod passwords;
 mod peer;
+mod peer_server;
 mod peers;
 mod raft;
 mod random;

@@ -11,7 +11,7 @@
 //! The leader never takes a vote away on its own, and never adds a pacemaker again that was removed.
 
 mod clocks;
-mod room;
+mod disk_space;
 mod status;
 
 use std::collections::{BTreeMap, BTreeSet};

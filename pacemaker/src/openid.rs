@@ -29,19 +29,23 @@ const GROUP_MAX_CHARACTERS: usize = 128;
 
 /// The claims that the library does not know.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
-struct Others {
+struct ExtraClaims {
     #[serde(flatten)]
     claims: BTreeMap<String, Value>,
 }
 
-impl AdditionalClaims for Others {}
+impl AdditionalClaims for ExtraClaims {}
 
-type Signed =
-    IdToken<Others, CoreGenderClaim, CoreJweContentEncryptionAlgorithm, CoreJwsSigningAlgorithm>;
+type Signed = IdToken<
+    ExtraClaims,
+    CoreGenderClaim,
+    CoreJweContentEncryptionAlgorithm,
+    CoreJwsSigningAlgorithm,
+>;
 
 /// Why a login was refused.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Refused {
+pub(crate) enum LoginRefusal {
     /// The provider failed, or its answer was not valid.
     #[error(transparent)]
     Provider(#[from] ProviderError),
@@ -70,7 +74,7 @@ pub(crate) async fn check(
     id_token: &Secret,
     access_token: Option<&Secret>,
     login: &Digest,
-) -> Result<(PersonName, Claims), Refused> {
+) -> Result<(PersonName, Claims), LoginRefusal> {
     let token = Signed::from_str(id_token.reveal()).map_err(refused)?;
     let http = Http::new(&provider.issuer)?;
     let metadata = http.discover(&provider.issuer).await?;
@@ -105,14 +109,14 @@ pub(crate) async fn check(
     if let Some(token) = access_token
         && (known.groups.is_none() || known.email.is_none())
     {
-        let more: Option<UserInfoClaims<Others, CoreGenderClaim>> =
+        let more: Option<UserInfoClaims<ExtraClaims, CoreGenderClaim>> =
             ask(&http, metadata, client, token, signed.subject()).await?;
         if let Some(more) = more {
             known.fill(&more, &provider.groups_claim);
         }
     }
     let subject = format!("{} {}", provider.issuer, signed.subject().as_str());
-    let (name, is_verified) = known.name().ok_or(Refused::Nameless)?;
+    let (name, is_verified) = known.name().ok_or(LoginRefusal::Nameless)?;
     let is_verified = is_verified || provider.trusts_addresses;
     let claims = Claims {
         subject,
@@ -130,7 +134,7 @@ async fn ask(
     client: ClientId,
     token: &Secret,
     subject: &openidconnect::SubjectIdentifier,
-) -> Result<Option<UserInfoClaims<Others, CoreGenderClaim>>, Refused> {
+) -> Result<Option<UserInfoClaims<ExtraClaims, CoreGenderClaim>>, LoginRefusal> {
     let client = CoreClient::from_provider_metadata(metadata, client, None);
     let token = AccessToken::new(token.reveal().to_owned());
     let Ok(question) = client.user_info(token, Some(subject.clone())) else {
@@ -142,7 +146,7 @@ async fn ask(
 }
 
 impl UserClaims {
-    fn fill(&mut self, more: &UserInfoClaims<Others, CoreGenderClaim>, groups_claim: &str) {
+    fn fill(&mut self, more: &UserInfoClaims<ExtraClaims, CoreGenderClaim>, groups_claim: &str) {
         if self.email.is_none() {
             self.email = more.email().map(|email| email.to_string());
             self.is_verified = more.email_verified().unwrap_or_default();
@@ -163,7 +167,7 @@ impl UserClaims {
     }
 }
 
-fn groups(others: &Others, claim: &str) -> Option<BTreeSet<String>> {
+fn groups(others: &ExtraClaims, claim: &str) -> Option<BTreeSet<String>> {
     let can_have_role = |text: &&str| {
         text.chars().count() <= GROUP_MAX_CHARACTERS && !text.chars().any(char::is_control)
     };
@@ -174,6 +178,6 @@ fn groups(others: &Others, claim: &str) -> Option<BTreeSet<String>> {
     }
 }
 
-fn refused(error: impl std::error::Error) -> Refused {
-    Refused::Token(ProviderError::of(&error).0)
+fn refused(error: impl std::error::Error) -> LoginRefusal {
+    LoginRefusal::Token(ProviderError::of(&error).0)
 }

@@ -26,7 +26,7 @@ mod message;
 mod refusals;
 
 pub(crate) use self::adopt::adopt;
-pub(crate) use self::answers::Answers;
+pub(crate) use self::answers::ResponseSender;
 pub(crate) use self::connect::{
     Credentials, Hello, MEMBER_REMOVED, PROTOCOL, RELEASE_TOO_OLD, headers,
 };
@@ -34,6 +34,6 @@ pub(crate) use self::group::{Group, Member, PeerAddress};
 pub(crate) use self::link::{CallError, Event, Lane, Link};
 pub(crate) use self::links::Peers;
 pub(crate) use self::message::{
-    Append, Appended, Ballot, Blob, Counted, MemberStatus, PeerResponse, Request, SharedCommand,
-    SnapshotChunk, StoredLogId, StoredVote, Transfer,
+    Append, AppendResult, Ballot, Blob, MemberStatus, PeerResponse, Request, SharedCommand,
+    SnapshotChunk, StoredLogId, StoredVote, Transfer, VoteResult,
 };

@@ -6,6 +6,7 @@
 //! After a `Fatal` (a failed disk, a panic in `apply`), openraft has stopped for good. Then [`Proposer::failed`]
 //! resolves, the role ends with an error, and the process is expected to end within a second.
 
+mod disk_space;
 mod election;
 mod group;
 mod inbound;
@@ -14,7 +15,6 @@ mod network;
 mod proposer;
 mod protocol;
 mod recovery;
-mod room;
 #[cfg(test)]
 mod simulation;
 mod snapshot_files;
@@ -37,18 +37,18 @@ use openraft::errors::{InitializeError, RaftError};
 use openraft::{Config, SnapshotPolicy};
 use tokio_util::task::TaskTracker;
 
+use self::disk_space::DiskSpace;
 pub(crate) use self::group::CAUGHT_UP_ENTRIES;
 pub(crate) use self::inbound::{AppendStream, SnapshotReceiver};
 use self::log_store::LogStore;
 pub(crate) use self::network::Network;
-use self::proposer::Here;
+use self::proposer::LocalOutcome;
 pub use self::proposer::ProposeError;
 pub(crate) use self::proposer::{Proposer, Status};
 pub use self::recovery::{LostMember, RecoveryError, Survivor};
-use self::room::Room;
 use self::snapshot_files::SnapshotFiles;
 use self::state_machine::StateMachine;
-use self::types::{Seat, TypeConfig};
+use self::types::{MemberNode, TypeConfig};
 use crate::metrics::Metrics;
 use crate::peer::{PeerAddress, Peers};
 use crate::replica::Replica;
@@ -134,7 +134,7 @@ pub(crate) async fn start(
         .validate()
         .map_err(|error| OpenError::Start(error.into()))?;
     let member = peers.credentials().member;
-    let room = Room::of(directory.to_owned(), log.kept_room());
+    let room = DiskSpace::of(directory.to_owned(), log.kept_room());
     let raft = Raft::new(member, Arc::new(config), network, log, machine)
         .await
         .map_err(|error| OpenError::Start(error.into()))?;
@@ -220,7 +220,7 @@ fn open_log(directory: &Path, metrics: &Metrics) -> Result<LogStore, log_store::
 }
 
 async fn initialize(raft: &Raft, member: u64, place: PeerAddress) -> Result<(), OpenError> {
-    let members = BTreeMap::from([(member, Seat::from(place))]);
+    let members = BTreeMap::from([(member, MemberNode::from(place))]);
     match raft.initialize(members).await {
         Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
         Err(error) => Err(OpenError::Start(error.into())),

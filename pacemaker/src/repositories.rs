@@ -87,7 +87,7 @@ struct Outcome {
 
 /// Why a fetch must be tried again.
 #[derive(Debug, thiserror::Error)]
-enum Later {
+enum RetryReason {
     #[error(transparent)]
     DelegatedTask(#[from] NotRun),
     #[error(transparent)]
@@ -118,7 +118,7 @@ impl Duty for Repositories {
     async fn attempt(&self, (due, tries): &mut Self::Task) -> Next {
         let error = match self.once(due).await {
             // This continues when something has changed. Others have their turn in the meantime.
-            Ok(()) | Err(Later::Removing) => return Next::Done,
+            Ok(()) | Err(RetryReason::Removing) => return Next::Done,
             Err(error) => error,
         };
         *tries += 1;
@@ -143,7 +143,7 @@ impl Repositories {
         }
     }
 
-    async fn once(&self, due: &DueFetch) -> Result<(), Later> {
+    async fn once(&self, due: &DueFetch) -> Result<(), RetryReason> {
         let Some((workspace, name)) = self.place(due) else {
             return Ok(());
         };
@@ -178,11 +178,11 @@ impl Repositories {
         })
     }
 
-    async fn propose(&self, command: Command) -> Result<command::Outcome, Later> {
+    async fn propose(&self, command: Command) -> Result<command::Outcome, RetryReason> {
         self.proposer
             .propose(command)
             .await?
-            .map_err(Later::Refused)
+            .map_err(RetryReason::Refused)
     }
 
     /// Fetches and deploys.
@@ -191,7 +191,7 @@ impl Repositories {
         due: &DueFetch,
         workspace: WorkspaceStub,
         application: ApplicationName,
-    ) -> Result<Outcome, Later> {
+    ) -> Result<Outcome, RetryReason> {
         let order = self.one_offs.replica.read(|state| {
             let repository = state.repository(due.application).ok()?;
             let secrets = Secrets::open(&repository.secrets, &self.one_offs)?;
@@ -212,7 +212,7 @@ impl Repositories {
         };
         let url = order.url.clone();
         let order =
-            serde_json::to_string(&order).map_err(|error| Later::Lost(error.to_string()))?;
+            serde_json::to_string(&order).map_err(|error| RetryReason::Lost(error.to_string()))?;
         let token = self.let_in(&workspace, &application).await?;
         let arguments = ["git", "fetch", application.as_str()];
         let task = DelegatedTask {
@@ -224,7 +224,7 @@ impl Repositories {
         let outcome = tokio::select! {
             outcome = self.follow(task) => outcome,
             () = self.disconnected(due.application, &url) => {
-                Err(Later::Lost("the repository was disconnected".to_owned()))
+                Err(RetryReason::Lost("the repository was disconnected".to_owned()))
             }
         };
         self.let_out(&token).await;
@@ -241,11 +241,11 @@ impl Repositories {
         self.one_offs.replica.wait_for(look).await;
     }
 
-    async fn follow(&self, task: DelegatedTask) -> Result<Outcome, Later> {
+    async fn follow(&self, task: DelegatedTask) -> Result<Outcome, RetryReason> {
         let done = self.one_offs.run_task(task, stream::empty()).await?;
         let done = done.finish().await;
         let Some(code) = done.end.code else {
-            return Err(Later::Lost(done.end.message.unwrap_or_default()));
+            return Err(RetryReason::Lost(done.end.message.unwrap_or_default()));
         };
         let errors = String::from_utf8_lossy(&done.errors).trim().to_owned();
         Ok(Outcome {
@@ -260,12 +260,12 @@ impl Repositories {
         &self,
         workspace: &WorkspaceStub,
         application: &ApplicationName,
-    ) -> Result<Secret, Later> {
+    ) -> Result<Secret, RetryReason> {
         let place = |state: &State| state.place_of_deployment(workspace, application);
         let scope = self.one_offs.replica.read(place);
         let scope =
-            scope.ok_or_else(|| Later::Lost("its workspace was just deleted".to_owned()))?;
-        let no_chance = || Later::Lost("could not generate random bytes".to_owned());
+            scope.ok_or_else(|| RetryReason::Lost("its workspace was just deleted".to_owned()))?;
+        let no_chance = || RetryReason::Lost("could not generate random bytes".to_owned());
         let (token, mark) = (random_key(), random_key());
         let (token, mark) = token.zip(mark).ok_or_else(no_chance)?;
         let mark: String = mark.chars().take(6).collect();
@@ -295,7 +295,7 @@ impl Repositories {
         }
     }
 
-    async fn note(&self, due: &DueFetch, outcome: Outcome) -> Result<(), Later> {
+    async fn note(&self, due: &DueFetch, outcome: Outcome) -> Result<(), RetryReason> {
         let Outcome { fetched, failure } = outcome;
         let command = Command::NoteFetch(NoteFetch {
             application: due.application,
@@ -306,7 +306,7 @@ impl Repositories {
         });
         match self.propose(command).await {
             // The result is not needed any longer.
-            Ok(_) | Err(Later::Refused(_)) => Ok(()),
+            Ok(_) | Err(RetryReason::Refused(_)) => Ok(()),
             Err(error) => Err(error),
         }
     }

@@ -25,7 +25,7 @@ use crate::crons::{self, CronParts};
 use crate::duties::DutyLoop;
 use crate::error::Error;
 use crate::founding::prepare_cluster;
-use crate::http::{self, Api, Attempts, Certificates, Logins, Uses};
+use crate::http::{self, Api, Attempts, Certificates, Logins, TokenUses};
 use crate::identity::{Identity, random_id};
 use crate::leader::LeaderLoop;
 use crate::membership::{Members, StatusSource};
@@ -178,7 +178,7 @@ async fn start_with(
         node_token: config.node_token.clone(),
         tls: config.tls.clone(),
         authority: config.authority.clone(),
-        uses: Uses::default(),
+        uses: TokenUses::default(),
         attempts: Attempts::default(),
         logins: Logins::default(),
         one_offs,

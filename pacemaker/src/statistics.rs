@@ -43,7 +43,7 @@ pub(crate) struct Subjects {
 
 /// The answers of all nodes together.
 #[derive(Debug, Default)]
-pub(crate) struct Answers {
+pub(crate) struct MergedStatistics {
     /// The amounts by step; steps without activity are left out.
     pub(crate) applications: BTreeMap<Subject, BTreeMap<u64, Amount>>,
     pub(crate) nodes: Vec<NodeSeries>,
@@ -52,7 +52,7 @@ pub(crate) struct Answers {
 }
 
 /// An answer that has arrived or will arrive, and when it was requested.
-type CachedAnswers = (Instant, Arc<OnceCell<Arc<Answers>>>);
+type CachedAnswers = (Instant, Arc<OnceCell<Arc<MergedStatistics>>>);
 
 /// Asks nodes for their statistics.
 pub(crate) struct Rounds {
@@ -82,13 +82,13 @@ impl Rounds {
     }
 
     /// The answers of these nodes, which may have just been given to another caller.
-    pub(crate) async fn ask(&self, subjects: Subjects, nodes: Vec<Node>) -> Arc<Answers> {
+    pub(crate) async fn ask(&self, subjects: Subjects, nodes: Vec<Node>) -> Arc<MergedStatistics> {
         let answers = self.keep(subjects);
         let asking = || async { Arc::new(self.ask_all(subjects, nodes).await) };
         Arc::clone(answers.get_or_init(asking).await)
     }
 
-    fn keep(&self, subjects: Subjects) -> Arc<OnceCell<Arc<Answers>>> {
+    fn keep(&self, subjects: Subjects) -> Arc<OnceCell<Arc<MergedStatistics>>> {
         let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         kept.retain(|subjects, (since, _)| {
             since.elapsed() < subjects.window.moves_every().duration().min(KEPT)
@@ -110,7 +110,7 @@ impl Rounds {
         self.doubted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn ask_all(&self, subjects: Subjects, nodes: Vec<Node>) -> Answers {
+    async fn ask_all(&self, subjects: Subjects, nodes: Vec<Node>) -> MergedStatistics {
         let deadline = Instant::now() + PATIENCE;
         let asked = stream::iter(nodes).map(|node| async move {
             let record = timeout_at(deadline, self.ask_one(&subjects, &node)).await;
@@ -124,7 +124,7 @@ impl Rounds {
             (node, record)
         });
         let mut asked = asked.buffer_unordered(ASKED_AT_ONCE);
-        let mut answers = Answers::default();
+        let mut answers = MergedStatistics::default();
         while let Some((node, record)) = asked.next().await {
             match record {
                 Some(record) => answers.add(&subjects, &node, record),
@@ -182,7 +182,7 @@ impl Rounds {
     }
 }
 
-impl Answers {
+impl MergedStatistics {
     fn add(&mut self, subjects: &Subjects, node: &Node, record: Record) {
         let mut machine = BTreeMap::new();
         for (step, moment) in record.steps {

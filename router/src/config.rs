@@ -26,15 +26,15 @@ pub const DEFAULT_CONNECTIONS_MAX: usize = 9_000;
 
 /// The local API proxy, which forwards requests for the cluster's API to the pacemakers.
 #[derive(Clone, Debug)]
-pub struct Door {
+pub struct ApiProxy {
     /// A local address.
     pub address: SocketAddr,
-    /// A secret sent as [`ROUTER_WORD`] with each request, because other local processes can reach the address too.
-    pub word: Secret,
+    /// A secret sent as [`ROUTER_SECRET_HEADER`] with each request, because other local processes can reach the address too.
+    pub secret: Secret,
 }
 
 /// The header that authenticates the router to the local API proxy.
-pub const ROUTER_WORD: HeaderName = HeaderName::from_static("pm-router");
+pub const ROUTER_SECRET_HEADER: HeaderName = HeaderName::from_static("pm-router");
 
 /// The configuration of a router; [`start()`](crate::start()) validates it before it binds any port.
 #[derive(Clone, Debug)]
@@ -57,7 +57,7 @@ pub struct Config {
     /// The SHA-256 in hexadecimal of each bearer token that may use the router's own API. If empty, no token may.
     pub token_hashes: Vec<String>,
     /// Where to forward requests for the cluster's API; `None` if this router does not serve it.
-    pub api: Option<Door>,
+    pub api: Option<ApiProxy>,
     /// Whether to write `access.log` in the data directory, one JSON object per request.
     pub access_log: bool,
     /// Clients whose own `X-Forwarded-*`, `Forwarded`, `X-Request-Id` and PROXY headers the router trusts; none by

@@ -41,7 +41,7 @@ mod upstream;
 mod worker;
 
 pub use crate::config::{
-    Config, DEFAULT_CONNECTIONS_MAX, DEFAULT_PORT, Door, ROUTER_WORD, WORKERS_MAX,
+    ApiProxy, Config, DEFAULT_CONNECTIONS_MAX, DEFAULT_PORT, ROUTER_SECRET_HEADER, WORKERS_MAX,
 };
 pub use crate::start::{Error, Running, run, start};
 pub use common::network::{Network, NetworkError};

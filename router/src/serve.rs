@@ -18,7 +18,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::time::{MissedTickBehavior, timeout};
 
-use crate::connections::arrival::Accepted;
+use crate::connections::arrival::AcceptedConnection;
 use crate::connections::client::Scheme;
 use crate::connections::connection;
 use crate::connections::descriptors;
@@ -48,7 +48,7 @@ pub(crate) fn run(
             http: TcpListener::from_std(listeners.http)?,
             https: listeners.https.map(TcpListener::from_std).transpose()?,
         };
-        let serving = Serving {
+        let serving = WorkerContext {
             worker: Worker::new(shared, index),
             bodies: Rc::default(),
         };
@@ -58,7 +58,7 @@ pub(crate) fn run(
 }
 
 impl Listeners<TcpListener> {
-    async fn accept(&self) -> io::Result<Accepted> {
+    async fn accept(&self) -> io::Result<AcceptedConnection> {
         let https = async {
             match &self.https {
                 Some(listener) => listener.accept().await,
@@ -70,7 +70,7 @@ impl Listeners<TcpListener> {
             accepted = https => (Scheme::Https, accepted?),
         };
         let (stream, remote) = accepted;
-        Ok(Accepted {
+        Ok(AcceptedConnection {
             stream,
             remote,
             scheme,
@@ -78,7 +78,7 @@ impl Listeners<TcpListener> {
     }
 
     /// Closes the listeners; returns the connections that the kernel has already accepted, and would otherwise reset.
-    fn close(self) -> Vec<Accepted> {
+    fn close(self) -> Vec<AcceptedConnection> {
         let listeners = [(Some(self.http), Scheme::Http), (self.https, Scheme::Https)];
         let mut waiting = Vec::new();
         for (listener, scheme) in listeners {
@@ -88,7 +88,7 @@ impl Listeners<TcpListener> {
             while let Ok((stream, remote)) = listener.accept() {
                 let is_ready = stream.set_nonblocking(true);
                 if let Ok(stream) = is_ready.and_then(|()| TcpStream::from_std(stream)) {
-                    waiting.push(Accepted {
+                    waiting.push(AcceptedConnection {
                         stream,
                         remote,
                         scheme,
@@ -101,12 +101,12 @@ impl Listeners<TcpListener> {
 }
 
 /// A worker, and the response bodies that it has lent to hyper.
-struct Serving {
+struct WorkerContext {
     worker: Rc<Worker>,
     bodies: Rc<Bodies>,
 }
 
-impl Serving {
+impl WorkerContext {
     async fn run(self, listeners: Listeners<TcpListener>) {
         self.follow_table();
         // All in one task, so that a panic in any of them ends the worker, and with it the router.
@@ -157,12 +157,15 @@ impl Serving {
         }
     }
 
-    fn serve(&self, accepted: Accepted) {
+    fn serve(&self, accepted: AcceptedConnection) {
         let (worker, bodies) = (Rc::clone(&self.worker), Rc::clone(&self.bodies));
         tokio::task::spawn_local(connection::serve(worker, bodies, accepted));
     }
 
-    async fn accept_one(&self, listeners: &Listeners<TcpListener>) -> io::Result<Accepted> {
+    async fn accept_one(
+        &self,
+        listeners: &Listeners<TcpListener>,
+    ) -> io::Result<AcceptedConnection> {
         let worker = &self.worker;
         let accepted = listeners.accept().await?;
         while worker.connections.len() >= worker.shared.limits.connections {

@@ -173,7 +173,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
 fn load_table(config: &Config, workers: usize, told: TallySender) -> (Tables, TableFile) {
     let file = TableFile::in_directory(&config.data_dir);
     let tables = Tables::new(workers, config.cluster.clone(), told).with_age(file.age());
-    tables.with_registry(|registry| registry.open_door(config.api.clone()));
+    tables.with_registry(|registry| registry.set_api_proxy(config.api.clone()));
     if let Some(table) = file.load(&config.cluster) {
         tracing::info!(
             generation = table.generation.0,
@@ -211,7 +211,7 @@ fn follow_cluster(
     shutdown: &CancellationToken,
 ) -> [JoinHandle<()>; 3] {
     let tables = || Arc::clone(&shared.tables);
-    let certificates = certificates::Following {
+    let certificates = certificates::CertificateWatcher {
         tls: Arc::clone(&shared.tls),
         file: certificate_file,
         tables: tables(),

@@ -7,7 +7,7 @@ pub(crate) mod access_log;
 pub(crate) mod metrics;
 pub(crate) mod tally;
 
-mod former;
+mod retired;
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +17,7 @@ use common::id::{ApplicationId, InstanceTypeName};
 use common::routing_table::Route;
 use http::StatusCode;
 
-pub(crate) use crate::statistics::former::Former;
+pub(crate) use crate::statistics::retired::RetiredCounters;
 use crate::statistics::tally::Tallies;
 
 /// Upper bounds of the duration histogram in microseconds; one more bucket is unbounded.

@@ -240,7 +240,7 @@ pub(crate) async fn follow(
 ) {
     let (keep, kept) = watch::channel(None);
     let keeper = tokio::spawn(keep_on_disk(file.clone(), kept));
-    let following = Following {
+    let following = TableWatcher {
         tables,
         file,
         keep,
@@ -255,7 +255,7 @@ pub(crate) async fn follow(
 }
 
 /// The state of the watch.
-struct Following {
+struct TableWatcher {
     tables: Arc<Tables>,
     file: TableFile,
     keep: watch::Sender<Option<Arc<RoutingTable>>>,
@@ -266,7 +266,7 @@ struct Following {
     removal: Removal,
 }
 
-impl Following {
+impl TableWatcher {
     async fn run(mut self, client: &Client, shutdown: &CancellationToken) {
         let mut backoff = WATCH_BACKOFF;
         loop {

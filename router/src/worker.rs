@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::connections::activity::{Clock, SilenceLimits};
-use crate::connections::client::{Scheme, Watched};
+use crate::connections::client::{Scheme, WatchedConnection};
 use crate::connections::tls::Tls;
 use crate::random::Random;
 use crate::statistics::WorkerStatistics;
@@ -157,7 +157,7 @@ impl Worker {
 /// The open client connections of one worker, including tunnels.
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
-    open: RefCell<HashMap<u64, Option<Rc<Watched>>>>,
+    open: RefCell<HashMap<u64, Option<Rc<WatchedConnection>>>>,
     next: Cell<u64>,
     /// Notified when a connection ends; only one task waits at a time.
     pub(crate) ended: Notify,
@@ -172,7 +172,11 @@ pub(crate) struct Registration {
 
 impl Connections {
     /// Adds a connection whose timeouts the worker checks.
-    pub(crate) fn register(&self, worker: &Rc<Worker>, watched: Rc<Watched>) -> Registration {
+    pub(crate) fn register(
+        &self,
+        worker: &Rc<Worker>,
+        watched: Rc<WatchedConnection>,
+    ) -> Registration {
         worker.statistics().connections_accepted.add(1);
         self.add(worker, Some(watched))
     }
@@ -182,7 +186,7 @@ impl Connections {
         self.add(worker, None)
     }
 
-    fn add(&self, worker: &Rc<Worker>, watched: Option<Rc<Watched>>) -> Registration {
+    fn add(&self, worker: &Rc<Worker>, watched: Option<Rc<WatchedConnection>>) -> Registration {
         let number = self.next.get();
         self.next.set(number.wrapping_add(1));
         self.open.borrow_mut().insert(number, watched);

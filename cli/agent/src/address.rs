@@ -2,7 +2,7 @@
 //!
 //! The address that was detected at joining is the machine's home address: a machine with several addresses must not
 //! move just because it asked another pacemaker. If the machine loses that address, a new one is detected
-//! ([`Said::moved`]) as at joining: the local address of the route to the cluster. When the machine has its home
+//! ([`ConfiguredAddresses::moved`]) as at joining: the local address of the route to the cluster. When the machine has its home
 //! address again, as after a switch has restarted, it returns to it.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
@@ -15,7 +15,7 @@ const SOMEWHERE: &str = "192.0.2.1:9";
 
 /// The addresses at which others reach a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Whereabouts {
+pub(crate) struct AdvertisedAddresses {
     /// The address of its API.
     pub(crate) advertise: Endpoint,
     /// The address of its instances.
@@ -24,14 +24,14 @@ pub(crate) struct Whereabouts {
 
 /// The addresses that are set in the configuration; the others are detected.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Said {
+pub(crate) struct ConfiguredAddresses {
     /// The address of its API.
     pub(crate) advertise: Option<Endpoint>,
     /// The address of its instances.
     pub(crate) instance_address: Option<IpAddr>,
 }
 
-impl Said {
+impl ConfiguredAddresses {
     /// Detects the addresses that are not set. `known` is the previous result, and `towards` are the cluster's
     /// addresses.
     ///
@@ -40,7 +40,7 @@ impl Said {
         &self,
         known: Option<&Endpoint>,
         towards: &[String],
-    ) -> Result<Whereabouts, Error> {
+    ) -> Result<AdvertisedAddresses, Error> {
         let advertise = match (&self.advertise, known) {
             (Some(said), _) => said.clone(),
             (None, Some(known)) if !is_lost(known) => known.clone(),
@@ -52,7 +52,7 @@ impl Said {
             Some(address) => address,
             None => address_of(&advertise)?,
         };
-        Ok(Whereabouts {
+        Ok(AdvertisedAddresses {
             advertise,
             instances,
         })
@@ -64,9 +64,9 @@ impl Said {
     pub(crate) fn moved(
         &self,
         home: &Endpoint,
-        present: &Whereabouts,
+        present: &AdvertisedAddresses,
         towards: &[String],
-    ) -> Option<Whereabouts> {
+    ) -> Option<AdvertisedAddresses> {
         let is_back = *home != present.advertise && !is_lost(home);
         let known = match present.is_lost() {
             _ if is_back => home,
@@ -80,7 +80,7 @@ impl Said {
     }
 }
 
-impl Whereabouts {
+impl AdvertisedAddresses {
     /// True if the machine lacks one of these addresses, as is always the case behind a gateway.
     pub(crate) fn is_lost(&self) -> bool {
         is_lost(&self.advertise) || !heart::is_local(self.instances)
@@ -184,9 +184,9 @@ mod tests {
         text.parse().unwrap()
     }
 
-    fn whereabouts(advertise: &str) -> Whereabouts {
+    fn whereabouts(advertise: &str) -> AdvertisedAddresses {
         let advertise = at(advertise);
-        Whereabouts {
+        AdvertisedAddresses {
             instances: advertise.host.parse().unwrap(),
             advertise,
         }
@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     fn what_was_found_is_kept_while_the_machine_has_it() {
-        let said = Said::default();
+        let said = ConfiguredAddresses::default();
         let towards = [CLUSTER.to_owned()];
         let known = at("127.0.0.7:4999");
 
@@ -212,7 +212,7 @@ mod tests {
     fn a_machine_that_has_lost_its_address_is_found_by_the_way_to_the_cluster() {
         let towards = [format!("https://{LOST}"), CLUSTER.to_owned()];
 
-        let moved = Said::default().moved(&at(LOST), &whereabouts(LOST), &towards);
+        let moved = ConfiguredAddresses::default().moved(&at(LOST), &whereabouts(LOST), &towards);
 
         assert_eq!(moved, Some(whereabouts("127.0.0.1:4999")));
     }
@@ -220,13 +220,13 @@ mod tests {
     #[test]
     fn what_was_said_stays() {
         let towards = [CLUSTER.to_owned()];
-        let said = Said {
+        let said = ConfiguredAddresses {
             advertise: Some(at(LOST)),
             instance_address: None,
         };
         assert_eq!(said.moved(&at(LOST), &whereabouts(LOST), &towards), None);
 
-        let said = Said {
+        let said = ConfiguredAddresses {
             advertise: None,
             instance_address: Some("192.0.2.7".parse().unwrap()),
         };

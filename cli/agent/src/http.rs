@@ -4,7 +4,7 @@
 //! wait for it. The port itself owns `/metrics` (one document for all roles) and `/healthz` (which roles are running);
 //! everything else belongs to the roles.
 
-pub(crate) mod door;
+pub(crate) mod api_proxy;
 mod listener;
 mod machine;
 mod readers;
@@ -64,11 +64,11 @@ pub(crate) struct Machine {
 /// A port that serves the routes of all running roles.
 #[derive(Clone)]
 pub struct Port {
-    served: watch::Sender<Served>,
+    served: watch::Sender<ServedRoutes>,
 }
 
 #[derive(Clone, Default)]
-struct Served {
+struct ServedRoutes {
     /// The merged routes of all roles.
     routes: Router,
     roles: Vec<Role>,
@@ -90,7 +90,7 @@ struct Role {
     metrics: Metrics,
 }
 
-impl Served {
+impl ServedRoutes {
     /// Adds a running role, or removes it with `None`.
     fn change(&mut self, name: &'static str, role: Option<Role>) {
         self.roles.retain(|role| role.name != name);
@@ -114,9 +114,9 @@ impl std::fmt::Debug for Port {
 impl Port {
     /// Creates a port that waits for these roles.
     pub(crate) fn expecting(roles: &[&'static str]) -> Self {
-        let served = Served {
+        let served = ServedRoutes {
             expected: roles.to_vec(),
-            ..Served::default()
+            ..ServedRoutes::default()
         };
         Self {
             served: watch::Sender::new(served),
@@ -244,7 +244,7 @@ impl Port {
                 Ok(response) => response,
                 Err(never) => match never {},
             };
-            let Some(GivenBack(returned)) = response.extensions_mut().remove() else {
+            let Some(UnroutedRequest(returned)) = response.extensions_mut().remove() else {
                 return response;
             };
             let returned = returned
@@ -265,11 +265,11 @@ impl Port {
 
 /// Returns a request for which no role has a route.
 #[derive(Clone)]
-struct GivenBack(Arc<Mutex<Option<Request>>>);
+struct UnroutedRequest(Arc<Mutex<Option<Request>>>);
 
 async fn give_back(request: Request) -> Response {
     let mut response = StatusCode::NOT_FOUND.into_response();
-    let given_back = GivenBack(Arc::new(Mutex::new(Some(request))));
+    let given_back = UnroutedRequest(Arc::new(Mutex::new(Some(request))));
     response.extensions_mut().insert(given_back);
     response
 }

@@ -12,6 +12,7 @@
 //! It has no user interface: `pm` passes the settings, and explains each [`Error`].
 
 mod address;
+mod address_watcher;
 pub mod applications;
 mod clock;
 pub mod dev;
@@ -19,9 +20,7 @@ mod directory;
 mod error;
 mod http;
 mod join;
-mod kept;
 mod membership;
-mod moving;
 mod node;
 mod node_directory;
 mod plan;
@@ -33,6 +32,7 @@ mod secret;
 mod settings;
 mod start;
 mod statistics;
+mod supervised_pacemaker;
 mod telemetry;
 
 pub use clock::now;
@@ -40,7 +40,7 @@ pub use directory::LockedDirectory;
 pub use error::{Error, Reason};
 pub use http::Port;
 pub use node::RunningNode;
-pub use node_directory::{Founding, NodeAddresses, NodeDirectory, NodeRecord, running_node};
+pub use node_directory::{InitialSettings, NodeAddresses, NodeDirectory, NodeRecord, running_node};
 pub use plan::NodePlan;
 pub use roles::Roles;
 pub use run::run;

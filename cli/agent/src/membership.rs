@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::now;
 use crate::node_directory::NodeDirectory;
-use crate::renewal::{Life, Loudness};
+use crate::renewal::{CertificateLifetime, Severity};
 use crate::telemetry;
 
 /// The time between two attempts to register this node.
@@ -208,21 +208,21 @@ impl Membership {
         }
     }
 
-    fn life(&self) -> Life {
+    fn life(&self) -> CertificateLifetime {
         let certificate = &self.tls.identity().certificate;
-        Life::new(self.tls.renew_at(), self.tls.expires(), certificate)
+        CertificateLifetime::new(self.tls.renew_at(), self.tls.expires(), certificate)
     }
 
     fn say_not_renewed(&self, error: &str, failures: u32) {
         let expires = self.tls.expires();
         match self.life().loudness(failures, now()) {
-            Loudness::Quiet => {
+            Severity::Quiet => {
                 tracing::debug!(error, %expires, failures, "could not renew the node's certificate");
             }
-            Loudness::Warning => {
+            Severity::Warning => {
                 tracing::warn!(error, %expires, failures, "could not renew the node's certificate: retrying");
             }
-            Loudness::Error => tracing::error!(
+            Severity::Error => tracing::error!(
                 error,
                 %expires,
                 failures,

@@ -15,12 +15,12 @@ use pacemaker_client::{Client, Gate};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
+use crate::address_watcher::AddressWatcher;
 use crate::clock::{ClockDifference, now};
 use crate::error::{Error, Reason};
-use crate::http::{Machine, Port, door};
+use crate::http::{Machine, Port, api_proxy};
 use crate::membership::{Membership, sign_own};
-use crate::moving::Moving;
-use crate::node_directory::{Founding, NodeAddresses, NodeDirectory, PACEMAKERS_FILE};
+use crate::node_directory::{InitialSettings, NodeAddresses, NodeDirectory, PACEMAKERS_FILE};
 use crate::plan::NodePlan;
 use crate::roles::Roles;
 use crate::secret::random_text;
@@ -172,7 +172,7 @@ impl Start<'_> {
         config.access_log = self.plan.access_log;
         config.drain_limit = ROUTER_DRAIN_LIMIT;
         config.api = Some(
-            door::open(
+            api_proxy::open(
                 &self.client,
                 Some(&self.tls),
                 &self.plan.trusted_clients,
@@ -191,7 +191,7 @@ impl Start<'_> {
         // Pacemakers that have joined receive all of this with the replicated state.
         let founding = match founding {
             Some(founding) => founding,
-            None => Founding::nothing()?,
+            None => InitialSettings::nothing()?,
         };
         let config = pacemaker::Config {
             member: self.identity.node.0,
@@ -237,7 +237,7 @@ impl Start<'_> {
             shutdown: self.starter.shutdown.clone(),
         };
         let present = &self.plan.whereabouts.advertise;
-        let moving = Moving {
+        let moving = AddressWatcher {
             membership: membership.clone(),
             home: record.found.unwrap_or_else(|| present.clone()),
             said: self.plan.said.clone(),

@@ -82,7 +82,7 @@ impl NodeRecord {
 /// The initial settings of a cluster; `pm cluster init` writes them, and the first start of its pacemaker applies
 /// them.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Founding {
+pub struct InitialSettings {
     /// The suffix of all generated hostnames.
     pub hostname: String,
     /// A token with all rights.
@@ -94,15 +94,15 @@ pub struct Founding {
 }
 
 /// Omits the tokens.
-impl fmt::Debug for Founding {
+impl fmt::Debug for InitialSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Founding")
+        f.debug_struct("InitialSettings")
             .field("hostname", &self.hostname)
             .finish_non_exhaustive()
     }
 }
 
-impl Founding {
+impl InitialSettings {
     /// Placeholder settings for a pacemaker that does not start a new cluster.
     pub(crate) fn nothing() -> Result<Self, Error> {
         Ok(Self {
@@ -255,7 +255,7 @@ impl NodeDirectory {
     }
 
     /// The cluster's initial settings, on its first node until its first start is complete.
-    pub(crate) fn founding(&self) -> Result<Option<Founding>, Error> {
+    pub(crate) fn founding(&self) -> Result<Option<InitialSettings>, Error> {
         self.read(FOUNDING_FILE)
     }
 
@@ -263,7 +263,7 @@ impl NodeDirectory {
     ///
     /// # Errors
     /// When it cannot be written.
-    pub fn keep_founding(&self, founding: &Founding) -> Result<(), Error> {
+    pub fn keep_founding(&self, founding: &InitialSettings) -> Result<(), Error> {
         self.write(FOUNDING_FILE, founding)
     }
 

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use common::node::{NodeDescription, Role};
 use router::Network;
 
-use crate::address::{Said, Whereabouts, everywhere};
+use crate::address::{AdvertisedAddresses, ConfiguredAddresses, everywhere};
 use crate::error::Error;
 use crate::settings::{Endpoint, NodeSettings, PortRange};
 
@@ -21,9 +21,9 @@ pub struct NodePlan {
     /// The node's roles.
     pub roles: BTreeSet<Role>,
     /// The addresses in the settings.
-    pub(crate) said: Said,
+    pub(crate) said: ConfiguredAddresses,
     /// The addresses at which others reach the node.
-    pub(crate) whereabouts: Whereabouts,
+    pub(crate) whereabouts: AdvertisedAddresses,
     /// The address to listen on.
     pub(crate) listen: SocketAddr,
     /// The ports for instances.
@@ -68,7 +68,7 @@ impl NodePlan {
             Some(roles) => roles.into_iter().collect(),
             None => ALL_ROLES.into(),
         };
-        let mut said = Said {
+        let mut said = ConfiguredAddresses {
             advertise: settings.advertise,
             instance_address: settings.instance_address,
         };

@@ -24,7 +24,7 @@ const FIRST_WARNINGS: u32 = 3;
 
 /// The lifetime of a certificate, with a random number that differs for each certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Life {
+pub(crate) struct CertificateLifetime {
     /// When half of its life has passed.
     half: Timestamp,
     /// When it expires.
@@ -34,7 +34,7 @@ pub(crate) struct Life {
 
 /// How prominently to log a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Loudness {
+pub(crate) enum Severity {
     /// A recent warning reported the same problem, and there is still time.
     Quiet,
     /// An administrator may want to know.
@@ -43,7 +43,7 @@ pub(crate) enum Loudness {
     Error,
 }
 
-impl Life {
+impl CertificateLifetime {
     /// The random number is a hash of the certificate's text.
     pub(crate) fn new(half: Timestamp, end: Timestamp, certificate: &str) -> Self {
         let mut hasher = DefaultHasher::new();
@@ -70,14 +70,14 @@ impl Life {
     }
 
     /// How prominently to log the latest of this many consecutive failures.
-    pub(crate) fn loudness(self, failures: u32, now: Timestamp) -> Loudness {
+    pub(crate) fn loudness(self, failures: u32, now: Timestamp) -> Severity {
         let left = self.end.since(now);
         if left.0 <= self.end.since(self.half).0 / 2 {
-            Loudness::Error
+            Severity::Error
         } else if failures <= FIRST_WARNINGS || failures.is_multiple_of(ATTEMPTS_PER_WARNING) {
-            Loudness::Warning
+            Severity::Warning
         } else {
-            Loudness::Quiet
+            Severity::Quiet
         }
     }
 }
@@ -88,8 +88,8 @@ mod tests {
 
     const HOUR: u64 = 3_600_000;
 
-    fn of_a_day(certificate: &str) -> Life {
-        Life::new(Timestamp(12 * HOUR), Timestamp(24 * HOUR), certificate)
+    fn of_a_day(certificate: &str) -> CertificateLifetime {
+        CertificateLifetime::new(Timestamp(12 * HOUR), Timestamp(24 * HOUR), certificate)
     }
 
     #[test]
@@ -126,18 +126,18 @@ mod tests {
         let life = of_a_day("one");
         let early = Timestamp(13 * HOUR);
         let said: Vec<u32> = (1..=40)
-            .filter(|failures| life.loudness(*failures, early) == Loudness::Warning)
+            .filter(|failures| life.loudness(*failures, early) == Severity::Warning)
             .collect();
         assert_eq!(said, [1, 2, 3, 10, 20, 30, 40]);
         for late in [18 * HOUR, 23 * HOUR, 30 * HOUR] {
-            assert_eq!(life.loudness(17, Timestamp(late)), Loudness::Error);
+            assert_eq!(life.loudness(17, Timestamp(late)), Severity::Error);
         }
     }
 
     #[test]
     fn a_certificate_without_a_life_is_renewed_at_once() {
-        let life = Life::new(Timestamp(5), Timestamp(5), "one");
+        let life = CertificateLifetime::new(Timestamp(5), Timestamp(5), "one");
         assert_eq!(life.renewal(), Timestamp(5));
-        assert_eq!(life.loudness(1, Timestamp(5)), Loudness::Error);
+        assert_eq!(life.loudness(1, Timestamp(5)), Severity::Error);
     }
 }

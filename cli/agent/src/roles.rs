@@ -17,13 +17,13 @@ const FAILURE_LIMIT: Duration = Duration::from_millis(500);
 /// The running roles, until the shutdown or the first failure.
 #[derive(Debug, Default)]
 pub struct Roles {
-    tasks: JoinSet<Ended>,
+    tasks: JoinSet<RoleExit>,
     shutdown: CancellationToken,
 }
 
 /// The result of a role that has ended.
 #[derive(Debug)]
-struct Ended {
+struct RoleExit {
     role: &'static str,
     result: anyhow::Result<()>,
 }
@@ -54,7 +54,7 @@ impl Roles {
                 Ok(Err(error)) => Err(anyhow::Error::new(error)),
                 Err(error) => Err(anyhow::Error::new(error)),
             };
-            Ended { role, result }
+            RoleExit { role, result }
         });
     }
 
@@ -96,7 +96,7 @@ impl Roles {
             let mut first = Ok(());
             while let Some(ended) = self.tasks.join_next().await {
                 let result = match ended {
-                    Ok(Ended { role, result }) => {
+                    Ok(RoleExit { role, result }) => {
                         result.map_err(|error| error.context(format!("could not stop the {role}")))
                     }
                     Err(error) => Err(anyhow::Error::new(error)),
@@ -114,7 +114,7 @@ impl Roles {
     }
 }
 
-impl Ended {
+impl RoleExit {
     fn into_error(self) -> anyhow::Error {
         match self.result {
             Ok(()) => anyhow::anyhow!("the {} stopped unexpectedly", self.role),

@@ -7,9 +7,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, Reason};
 use crate::http::Port;
-use crate::kept::RestartPlan;
 use crate::roles::Roles;
 use crate::statistics::Statistics;
+use crate::supervised_pacemaker::RestartPlan;
 
 /// Starts roles with their configurations, in the order of the calls.
 #[derive(Debug)]

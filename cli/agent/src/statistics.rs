@@ -73,7 +73,7 @@ impl Statistics {
 
     /// Collects statistics until the shutdown.
     pub(crate) async fn run(self, shutdown: CancellationToken) -> Result<(), Infallible> {
-        let mut keeper = Keeper::new(self);
+        let mut keeper = StatisticsCollector::new(self);
         let mut before = Instant::now();
         loop {
             let next = Instant::now() + until_next_second(now());
@@ -117,7 +117,7 @@ fn until_next_second(now: Timestamp) -> Duration {
 }
 
 /// Reads the counters and stores the results.
-struct Keeper {
+struct StatisticsCollector {
     statistics: Statistics,
     machine: Machine,
     minutes: Minutes,
@@ -125,7 +125,7 @@ struct Keeper {
     is_failing: bool,
 }
 
-impl Keeper {
+impl StatisticsCollector {
     fn new(statistics: Statistics) -> Self {
         Self {
             machine: Machine::new(&statistics.data),

@@ -75,11 +75,11 @@ fn is_worth_showing(metadata: &Metadata<'_>) -> bool {
 /// A log file that is rotated to `….1` when it is full.
 #[derive(Clone, Debug)]
 pub(crate) struct BoundedFile {
-    state: Arc<Mutex<Open>>,
+    state: Arc<Mutex<OpenLogFile>>,
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenLogFile {
     path: PathBuf,
     file: File,
     length: u64,
@@ -90,7 +90,7 @@ impl BoundedFile {
         let file = append(path)?;
         let length = file.metadata()?.len();
         Ok(Self {
-            state: Arc::new(Mutex::new(Open {
+            state: Arc::new(Mutex::new(OpenLogFile {
                 path: path.to_owned(),
                 file,
                 length,

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 
-use agent::{Founding, NodeDirectory, NodePlan, NodeSettings, now, random_text};
+use agent::{InitialSettings, NodeDirectory, NodePlan, NodeSettings, now, random_text};
 use clap::Args;
 use common::digest::Digest;
 use common::id::{HostPattern, NodeId};
@@ -74,7 +74,7 @@ const CLUSTER_ID_CHARACTERS: usize = 32;
 
 /// The result that is printed.
 #[derive(Serialize)]
-struct Initialised {
+struct InitOutput {
     /// The cluster's id.
     cluster: String,
     /// The first node's number.
@@ -127,7 +127,7 @@ pub(crate) fn run(arguments: &InitArguments, output: Output) -> Result<(), Comma
     }
     directory.keep_identity(&identity, Some(&authority.key_pem()))?;
     let expires = now().after(arguments.token_ttl.0);
-    let made = Initialised {
+    let made = InitOutput {
         cluster,
         node: FOUNDER,
         api: plan.api(),
@@ -157,8 +157,8 @@ fn founding(
     arguments: &InitArguments,
     hostname: String,
     token: &JoinToken,
-) -> Result<Founding, CommandError> {
-    Ok(Founding {
+) -> Result<InitialSettings, CommandError> {
+    Ok(InitialSettings {
         hostname,
         administrator_token: random_text()?,
         settings: ClusterSettings {
@@ -175,7 +175,7 @@ fn founding(
     })
 }
 
-fn human(made: &Initialised, directory: &NodeDirectory, no_login: bool) -> String {
+fn human(made: &InitOutput, directory: &NodeDirectory, no_login: bool) -> String {
     let mut text = format!(
         "Created cluster {}, with this machine as node 1 ({}).\n\nStart it, as a service or like this:\n\n    pm agent --data-dir {}\n\nThen run this on the next machine. The token works once, and {}:\n\n    {}\n\n`pm cluster token` creates more tokens. ",
         made.cluster,

@@ -40,7 +40,7 @@ const ANSWER_PATIENCE: Duration = Duration::from_secs(1);
 
 /// The result that is printed.
 #[derive(Serialize)]
-struct Recovered {
+struct RecoverOutput {
     /// This machine's node.
     node: u64,
     /// When the last change that it knows was made.
@@ -50,19 +50,19 @@ struct Recovered {
     /// The index of that entry.
     entry: u64,
     /// The pacemakers that are removed from the group.
-    lost: Vec<Lost>,
+    lost: Vec<LostPacemaker>,
 }
 
 /// A lost pacemaker.
 #[derive(Serialize)]
-struct Lost {
+struct LostPacemaker {
     /// Its number.
     node: u64,
     /// Its last address.
     address: String,
 }
 
-impl From<LostMember> for Lost {
+impl From<LostMember> for LostPacemaker {
     fn from(member: LostMember) -> Self {
         Self {
             node: member.node,
@@ -91,12 +91,16 @@ pub(crate) async fn run(arguments: &RecoverArguments, output: Output) -> Result<
         .await
         .map_err(|error| failed(&error))?;
     let (term, entry) = survivor.last_entry();
-    let recovered = Recovered {
+    let recovered = RecoverOutput {
         node: node.0,
         as_of: survivor.as_of(),
         term,
         entry,
-        lost: survivor.others().into_iter().map(Lost::from).collect(),
+        lost: survivor
+            .others()
+            .into_iter()
+            .map(LostPacemaker::from)
+            .collect(),
     };
     refuse_while_another_lives(&recovered.lost).await?;
     if !arguments.yes {
@@ -119,8 +123,8 @@ pub(crate) async fn run(arguments: &RecoverArguments, output: Output) -> Result<
 }
 
 /// Two groups at once would be worse than none.
-async fn refuse_while_another_lives(lost: &[Lost]) -> Result<(), CommandError> {
-    for Lost { node, address } in lost {
+async fn refuse_while_another_lives(lost: &[LostPacemaker]) -> Result<(), CommandError> {
+    for LostPacemaker { node, address } in lost {
         let connecting = TcpStream::connect(address);
         if let Ok(Ok(_)) = tokio::time::timeout(ANSWER_PATIENCE, connecting).await {
             let why = format!("the machine of pacemaker {node} answers at {address}");
@@ -132,8 +136,8 @@ async fn refuse_while_another_lives(lost: &[Lost]) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn described(recovered: &Recovered, are_out: &str) -> String {
-    let Recovered {
+fn described(recovered: &RecoverOutput, are_out: &str) -> String {
+    let RecoverOutput {
         node,
         as_of,
         term,

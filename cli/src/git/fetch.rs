@@ -14,7 +14,7 @@ use crate::error::CommandError;
 use crate::output::Output;
 use crate::progress::write_stderr;
 use crate::revision;
-use crate::source::{Credentials, Wanted};
+use crate::source::{Credentials, RemoteRevision};
 
 /// The variable that says what to fetch.
 const ORDER: &str = "PM_FETCH";
@@ -29,7 +29,7 @@ pub(super) async fn run(
     let order = std::env::var(ORDER).ok();
     let order = order.and_then(|text| serde_json::from_str::<FetchOrder>(&text).ok());
     let order = order.ok_or_else(|| failed(&doing, &"this command is only for the cluster"))?;
-    let wanted = Wanted {
+    let wanted = RemoteRevision {
         address: &order.url,
         branch: order.branch.as_deref(),
         commit: None,

@@ -38,7 +38,7 @@ const NOT_DONE: &str = "<!doctype html><meta charset=utf-8><title>Paasmaker</tit
 
 /// The machine whose browser is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Where {
+pub(super) enum BrowserLocation {
     Here,
     /// Another machine.
     Elsewhere,
@@ -47,7 +47,7 @@ pub(super) enum Where {
 /// Lets a person log in, and returns the proof that the provider signed.
 pub(super) async fn log_in(
     provider: &ProviderView,
-    browser: Where,
+    browser: BrowserLocation,
     login: &Digest,
 ) -> Result<LogInProof, ProviderError> {
     let issuer = provider.issuer.as_deref();
@@ -59,8 +59,10 @@ pub(super) async fn log_in(
     let http = Http::new(issuer)?;
     let metadata = http.discover(issuer).await?;
     match browser {
-        Where::Here => with_browser(&http, metadata, provider.client.clone(), login).await,
-        Where::Elsewhere => {
+        BrowserLocation::Here => {
+            with_browser(&http, metadata, provider.client.clone(), login).await
+        }
+        BrowserLocation::Elsewhere => {
             let client = ClientId::new(provider.client.clone());
             proof(&with_device(&http, metadata, client).await?)
         }

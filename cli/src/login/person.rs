@@ -9,7 +9,7 @@ use common::api::{ClusterView, NoQuery};
 use common::digest::Digest;
 use common::person::PersonName;
 
-use super::browser::{self, Where};
+use super::browser::{self, BrowserLocation};
 use super::secrets::Secrets;
 use super::{LoginTarget, Logins};
 use crate::error::{CommandError, code};
@@ -17,7 +17,7 @@ use crate::token::MARK;
 
 /// How a person proves who they are.
 #[derive(Clone, Debug)]
-pub(super) enum HowPerson {
+pub(super) enum LoginMethod {
     /// With a password, and with a new one if the flag is set.
     Password(PersonName, bool),
     /// With a password, after asking for the name.
@@ -34,7 +34,7 @@ pub(super) enum HowPerson {
 pub(super) async fn usual(
     place: &LoginTarget<'_>,
     logins: &Logins,
-) -> Result<HowPerson, CommandError> {
+) -> Result<LoginMethod, CommandError> {
     let asked = place.with("")?.client.get(&PROVIDER, (), &NoQuery {}).await;
     let has_provider = match asked {
         Ok(provider) => provider.issuer.is_some(),
@@ -43,9 +43,9 @@ pub(super) async fn usual(
         Err(error) => return Err(place.failed()(error)),
     };
     match has_provider {
-        true if crate::browser::is_here() => Ok(HowPerson::Browser),
-        true => Ok(HowPerson::Device),
-        false if std::io::stdin().is_terminal() => Ok(HowPerson::Ask),
+        true if crate::browser::is_here() => Ok(LoginMethod::Browser),
+        true => Ok(LoginMethod::Device),
+        false if std::io::stdin().is_terminal() => Ok(LoginMethod::Ask),
         false => {
             let why = "there is no token for this cluster";
             let error = CommandError::new(code::NOT_LOGGED_IN, &place.doing, why);
@@ -57,14 +57,14 @@ pub(super) async fn usual(
 /// Logs in, and returns the new token.
 pub(super) async fn log_in(
     place: &LoginTarget<'_>,
-    how: HowPerson,
+    how: LoginMethod,
     secrets: &mut Secrets,
 ) -> Result<(String, ClusterView), CommandError> {
     let token = format!("{MARK}{}", random_text()?);
     let hash = Digest::of(token.as_bytes());
     let connection = place.with(&token)?;
     let proof = match how {
-        HowPerson::Password(name, is_new) => LogInProof::Password {
+        LoginMethod::Password(name, is_new) => LogInProof::Password {
             password: secrets.ask("Password")?,
             new_password: match is_new {
                 true => Some(secrets.choose("New password")?),
@@ -72,7 +72,7 @@ pub(super) async fn log_in(
             },
             name,
         },
-        HowPerson::Ask => {
+        LoginMethod::Ask => {
             let name: Result<PersonName, _> = secrets.name("Name")?.parse();
             let name = name.map_err(|error| {
                 CommandError::new(code::NOT_LOGGED_IN, &place.doing, error.to_string())
@@ -83,16 +83,16 @@ pub(super) async fn log_in(
                 new_password: None,
             }
         }
-        HowPerson::Invitation => LogInProof::Invitation {
+        LoginMethod::Invitation => LogInProof::Invitation {
             invitation: secrets.ask("Invitation")?,
             new_password: secrets.choose("New password")?,
         },
-        HowPerson::Browser | HowPerson::Device => {
+        LoginMethod::Browser | LoginMethod::Device => {
             let asked = connection.client.get(&PROVIDER, (), &NoQuery {}).await;
             let provider = asked.map_err(place.failed())?;
             let where_to = match how {
-                HowPerson::Device => Where::Elsewhere,
-                _ => Where::Here,
+                LoginMethod::Device => BrowserLocation::Elsewhere,
+                _ => BrowserLocation::Here,
             };
             let said = browser::log_in(&provider, where_to, &hash).await;
             said.map_err(|error| {

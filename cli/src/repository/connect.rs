@@ -11,7 +11,7 @@ use common::secret::Secret;
 use serde::Serialize;
 
 use super::fetch;
-use super::keys::{self, Made};
+use super::keys::{self, GeneratedKeys};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandError;
 use crate::suggestion::typed_in;
@@ -50,7 +50,7 @@ pub(crate) struct ConnectArguments {
 
 /// The result of `pm repository connect`.
 #[derive(Debug, Serialize)]
-struct Connected {
+struct ConnectOutput {
     #[serde(flatten)]
     view: RepositoryView,
     /// The secret that signs its webhooks. It is shown only once.
@@ -74,7 +74,7 @@ pub(super) async fn run(
         false => Some(keys::make(arguments, &doing)?),
     };
     let (keys, public_key, is_new) = match made {
-        Some(Made {
+        Some(GeneratedKeys {
             keys,
             public_key,
             is_new,
@@ -98,7 +98,7 @@ pub(super) async fn run(
     let asked = connection.client.change(&CONNECT, (), &request, Some(&key));
     let view = asked.await.map_err(connection.failed(doing))?;
     let id = view.application;
-    let connected = Connected {
+    let connected = ConnectOutput {
         view,
         hook_secret,
         public_key,
@@ -131,9 +131,13 @@ async fn is_connected(
     }
 }
 
-fn what_is_left_to_do(request: &ConnectRepository, connected: &Connected, is_new: bool) -> String {
+fn what_is_left_to_do(
+    request: &ConnectRepository,
+    connected: &ConnectOutput,
+    is_new: bool,
+) -> String {
     let name = &request.application;
-    let Connected {
+    let ConnectOutput {
         view,
         hook_secret,
         public_key,

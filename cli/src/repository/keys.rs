@@ -17,7 +17,7 @@ const KEY_MAX_BYTES: u64 = 64 * 1024;
 
 /// The credentials, and what the user has to know about them.
 #[derive(Debug, Default)]
-pub(super) struct Made {
+pub(super) struct GeneratedKeys {
     pub(super) keys: Keys,
     /// The public part of a private key.
     pub(super) public_key: Option<String>,
@@ -26,7 +26,10 @@ pub(super) struct Made {
 }
 
 /// Gets the credentials that an address needs.
-pub(super) fn make(arguments: &ConnectArguments, doing: &str) -> Result<Made, CommandError> {
+pub(super) fn make(
+    arguments: &ConnectArguments,
+    doing: &str,
+) -> Result<GeneratedKeys, CommandError> {
     let url = &arguments.address;
     let misused = |why: &str| Err(CommandError::new(code::USAGE, doing, why));
     let Some((host, port)) = ssh_host(url) else {
@@ -44,7 +47,7 @@ pub(super) fn make(arguments: &ConnectArguments, doing: &str) -> Result<Made, Co
             );
         }
         let Some(user) = &arguments.user else {
-            return Ok(Made::default());
+            return Ok(GeneratedKeys::default());
         };
         let password = Secrets::new(doing).ask(&format!("Token or password of {user}"))?;
         let keys = Keys {
@@ -52,9 +55,9 @@ pub(super) fn make(arguments: &ConnectArguments, doing: &str) -> Result<Made, Co
             password: Some(password),
             ..Keys::default()
         };
-        return Ok(Made {
+        return Ok(GeneratedKeys {
             keys,
-            ..Made::default()
+            ..GeneratedKeys::default()
         });
     };
     if arguments.user.is_some() {
@@ -86,7 +89,7 @@ pub(super) fn make(arguments: &ConnectArguments, doing: &str) -> Result<Made, Co
         let why = format!("{host} has no host key, so the cluster could not verify it later");
         return Err(CommandError::new(code::FAILED, doing, why));
     }
-    Ok(Made {
+    Ok(GeneratedKeys {
         keys: Keys {
             private_key: Some(Secret::new(private)),
             known_hosts: Some(known_hosts),

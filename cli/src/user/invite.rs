@@ -2,7 +2,7 @@
 
 use agent::random_text;
 use clap::Args;
-use common::api::people::{INVITE, InvitePerson, PersonView, RoleGiven};
+use common::api::people::{GrantedRole, INVITE, InvitePerson, PersonView};
 use common::digest::Digest;
 use common::id::{ApplicationName, WorkspaceStub};
 use common::person::PersonName;
@@ -40,7 +40,7 @@ pub(crate) struct InviteArguments {
 
 /// A new invitation, as it is printed.
 #[derive(Serialize)]
-struct Invited {
+struct InviteOutput {
     invitation: String,
     #[serde(flatten)]
     person: PersonView,
@@ -63,7 +63,7 @@ pub(super) async fn run(
         name: name.clone(),
         hash: Digest::of(invitation.as_bytes()),
         ttl: arguments.ttl.0,
-        role: role.map(|role| RoleGiven {
+        role: role.map(|role| GrantedRole {
             role,
             workspace: arguments.within.clone(),
             application,
@@ -76,8 +76,8 @@ pub(super) async fn run(
         .get(&connection.url)
         .and_then(|login| fingerprint(login.authority.as_ref()?).ok());
     let known_by = authority.map_or_else(String::new, |one| format!(" --fingerprint {one}"));
-    let invited = Invited { invitation, person };
-    connection.output.result(&invited, |Invited { invitation, person }| {
+    let invited = InviteOutput { invitation, person };
+    connection.output.result(&invited, |InviteOutput { invitation, person }| {
         let end = person.invited_until.map_or_else(String::new, until);
         let roles = match person.roles.is_empty() {
             true => format!("\n`{name}` has no role yet, and sees nothing. To give one: pm user role {name} ROLE\n"),

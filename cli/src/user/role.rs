@@ -23,10 +23,10 @@ Roles, each with the rights of those above it:
 pub(crate) struct RoleArguments {
     /// A person, or a group of the provider as `group:NAME`.
     #[arg(value_name = "NAME|group:NAME")]
-    whose: Whose,
+    whose: RoleSubject,
     /// The role: `viewer`, `developer`, `operator` or `admin`; `none` takes it away.
     #[arg(value_parser = role)]
-    role: RoleWord,
+    role: RoleArgument,
     /// Only for this application, in the workspace that `--workspace` names.
     #[arg(long, value_name = "APP", conflicts_with = "within")]
     app: Option<ApplicationName>,
@@ -37,13 +37,13 @@ pub(crate) struct RoleArguments {
 
 /// A person or a group that has roles.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Whose {
+pub(crate) enum RoleSubject {
     Person(PersonName),
     /// Everybody in this group of the provider.
     Group(String),
 }
 
-impl std::str::FromStr for Whose {
+impl std::str::FromStr for RoleSubject {
     type Err = PersonNameError;
 
     fn from_str(text: &str) -> Result<Self, PersonNameError> {
@@ -56,14 +56,14 @@ impl std::str::FromStr for Whose {
 
 /// A role, or `none`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RoleWord(pub(crate) Option<UserRole>);
+pub(crate) struct RoleArgument(pub(crate) Option<UserRole>);
 
-fn role(text: &str) -> Result<RoleWord, String> {
+fn role(text: &str) -> Result<RoleArgument, String> {
     if text.eq_ignore_ascii_case("none") {
-        return Ok(RoleWord(None));
+        return Ok(RoleArgument(None));
     }
     let role: Result<UserRole, _> = text.parse();
-    role.map(|role| RoleWord(Some(role)))
+    role.map(|role| RoleArgument(Some(role)))
         .map_err(|error| format!("{error}; `none` removes a role"))
 }
 
@@ -72,8 +72,8 @@ pub(super) async fn run(
     arguments: &RoleArguments,
 ) -> Result<(), CommandError> {
     let (person, group, name) = match &arguments.whose {
-        Whose::Person(name) => (Some(name.clone()), None, name.to_string()),
-        Whose::Group(name) => (None, Some(name.clone()), format!("group:{name}")),
+        RoleSubject::Person(name) => (Some(name.clone()), None, name.to_string()),
+        RoleSubject::Group(name) => (None, Some(name.clone()), format!("group:{name}")),
     };
     let request = SetRole {
         person,

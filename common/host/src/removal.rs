@@ -28,7 +28,7 @@ pub fn remove_if_present(path: &Path) -> io::Result<()> {
     if !metadata.is_dir() {
         return fs::remove_file(path);
     }
-    let mut doomed = Doomed {
+    let mut doomed = TreeRemoval {
         top: open_doomed(CWD, path)?,
         moved: 0,
     };
@@ -37,13 +37,13 @@ pub fn remove_if_present(path: &Path) -> io::Result<()> {
 }
 
 /// A tree that is being removed.
-struct Doomed {
+struct TreeRemoval {
     top: OwnedFd,
     /// The number in the name of the last directory that was moved up.
     moved: u64,
 }
 
-impl Doomed {
+impl TreeRemoval {
     /// Removes the files at the top, and empties and removes its directories. Returns false if there was nothing.
     fn remove_level(&mut self) -> io::Result<bool> {
         let mut was_empty = true;

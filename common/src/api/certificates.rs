@@ -91,7 +91,7 @@ pub enum NewAuthority {
         port: Option<u16>,
         /// The account at an authority that signs only for its customers (external account binding).
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        customer: Option<NewCustomer>,
+        customer: Option<NewExternalAccount>,
     },
     /// The cluster itself. Browsers must be set up to trust it.
     Cluster {},
@@ -100,7 +100,8 @@ pub enum NewAuthority {
 /// The credentials for external account binding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct NewCustomer {
+#[schemars(rename = "NewCustomer")]
+pub struct NewExternalAccount {
     /// The key ID, as shown by the authority.
     pub key_id: String,
     /// The key, in base64url, as shown by the authority.

@@ -109,7 +109,7 @@ pub const PACEMAKERS: Endpoint<(), NoQuery, (), Json<Vec<String>>> = Endpoint::g
 
 /// Read the key that a node sends with [`VISITOR`](super::VISITOR), so that pacemakers trust the client address.
 /// Refused to users.
-pub const DOOR: Endpoint<(), NoQuery, (), Json<DoorKey>> = Endpoint::get(
+pub const API_PROXY_KEY: Endpoint<(), NoQuery, (), Json<ApiProxyKey>> = Endpoint::get(
     "/v1/door",
     "read the key for forwarded requests",
     "Read the key that a node sends with the requests that its router forwards",
@@ -122,7 +122,8 @@ pub const CLOCK: Endpoint<(), NoQuery, Json<ClockQuestion>, Json<ClockAnswer>> =
 
 /// The key that proves that a request was forwarded by a node.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct DoorKey {
+#[schemars(rename = "DoorKey")]
+pub struct ApiProxyKey {
     /// The key: the same on all pacemakers until one is removed.
     pub key: Secret,
 }

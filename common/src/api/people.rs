@@ -80,7 +80,7 @@ pub struct InvitePerson {
     pub ttl: Span,
     /// The first role. A user without any role sees nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub role: Option<RoleGiven>,
+    pub role: Option<GrantedRole>,
 }
 
 /// The longest validity of an invitation: 30 days.
@@ -89,7 +89,8 @@ pub const INVITATION_TTL_MAX: Span = Span::seconds(30 * 24 * 3600);
 /// A role, and what it applies to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct RoleGiven {
+#[schemars(rename = "RoleGiven")]
+pub struct GrantedRole {
     /// The role.
     pub role: UserRole,
     /// The workspace that it is limited to.
@@ -150,7 +151,7 @@ pub struct PersonView {
     /// The groups that the provider reported at the last login.
     pub groups: Vec<String>,
     /// How the user logs in.
-    pub logs_in: LogsIn,
+    pub logs_in: LoginKind,
     /// When the invitation expires, if it has not been used.
     pub invited_until: Option<Timestamp>,
     /// When the user was invited or first logged in.
@@ -168,7 +169,8 @@ pub struct PersonView {
 /// How a user logs in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum LogsIn {
+#[schemars(rename = "LogsIn")]
+pub enum LoginKind {
     /// Not at all yet: the invitation has not been used.
     Invited,
     /// With a password.

@@ -3,7 +3,7 @@
 //! Such a command is executed anyway, because the characters may be meant literally. The manifest check tells the user
 //! what to write instead.
 
-use super::{Word, Written, written};
+use super::{Quoting, Word, written};
 
 /// A part of a command that a shell would have interpreted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,9 +77,9 @@ pub(crate) fn meant_for_a_shell(launch_command: &str) -> Vec<ForShell> {
 
 /// The first shell syntax in a word.
 fn in_word(word: &Word, is_first: bool) -> Option<ForShell> {
-    let bare = word.as_read(|written| written == Written::Bare);
+    let bare = word.as_read(|written| written == Quoting::Bare);
     // Shells replace variables in double quotation marks too.
-    let open = word.as_read(|written| written != Written::Literal);
+    let open = word.as_read(|written| written != Quoting::Literal);
     let whole = |effect| ForShell {
         found: word.as_read(|_| true),
         effect,

@@ -10,21 +10,21 @@ use super::fault::{Faults, found};
 use super::mistake;
 use super::path::Path;
 use super::rule::Rule;
-use super::shape::{Key, List, Others, Parameters, Plugin, Shape, Table};
+use super::shape::{Key, List, Parameters, Plugin, Shape, Table, UnknownPlugins};
 use super::suggest::nearest;
 use super::tree::{Content, Entry, Node, Position, Scalar};
 
 pub use self::free::{is_reserved_variable, variable_name};
 
 /// A value with its path, and the position to report if something is missing in it.
-struct Spot<'a> {
+struct LocatedValue<'a> {
     node: &'a Node,
     path: Path,
     /// The position of its key; a mapping itself starts at its first key.
     key: Position,
 }
 
-impl<'a> Spot<'a> {
+impl<'a> LocatedValue<'a> {
     fn entry(&self, entry: &'a Entry) -> Self {
         Self {
             node: &entry.value,
@@ -36,7 +36,7 @@ impl<'a> Spot<'a> {
 
 /// Checks the whole document.
 pub(super) fn check(root: &Node, table: &'static Table, faults: &mut Faults) {
-    let spot = Spot {
+    let spot = LocatedValue {
         node: root,
         path: Path::root(),
         key: Position::START,
@@ -49,7 +49,7 @@ struct Checker<'faults> {
 }
 
 impl Checker<'_> {
-    fn shape(&mut self, spot: &Spot<'_>, shape: &'static Shape) {
+    fn shape(&mut self, spot: &LocatedValue<'_>, shape: &'static Shape) {
         if self.faults.is_full() {
             return;
         }
@@ -72,14 +72,14 @@ impl Checker<'_> {
         }
     }
 
-    fn unexpected(&mut self, spot: &Spot<'_>, expected: &str) {
+    fn unexpected(&mut self, spot: &LocatedValue<'_>, expected: &str) {
         let odd = odd_character(spot.node);
         let message = format!("found {}{odd}; expected {expected}", found(spot.node));
         self.faults.push(spot.node.place, &spot.path, message);
     }
 
     /// Reports a value that should be a mapping, with a hint if the intended text is recognizable.
-    fn no_mapping(&mut self, spot: &Spot<'_>, expected: &str) {
+    fn no_mapping(&mut self, spot: &LocatedValue<'_>, expected: &str) {
         let hint = spot.node.text().and_then(mistake::instead_of_a_mapping);
         match hint {
             Some(hint) => {
@@ -90,7 +90,7 @@ impl Checker<'_> {
         }
     }
 
-    fn map(&mut self, spot: &Spot<'_>, table: &'static Table) {
+    fn map(&mut self, spot: &LocatedValue<'_>, table: &'static Table) {
         if !matches!(spot.node.content, Content::Map(_)) {
             return self.no_mapping(spot, &format!("a mapping with {}", list_keys(table)));
         }
@@ -104,7 +104,7 @@ impl Checker<'_> {
         self.require(spot, table, &meant);
     }
 
-    fn known_key(&mut self, spot: &Spot<'_>, key: &'static Key) {
+    fn known_key(&mut self, spot: &LocatedValue<'_>, key: &'static Key) {
         if let Some(reason) = key.without_effect
             && says_something(spot.node)
         {
@@ -114,7 +114,12 @@ impl Checker<'_> {
     }
 
     /// Returns the key that was probably meant.
-    fn unknown_key(&mut self, spot: &Spot<'_>, found: &str, table: &Table) -> Option<&'static str> {
+    fn unknown_key(
+        &mut self,
+        spot: &LocatedValue<'_>,
+        found: &str,
+        table: &Table,
+    ) -> Option<&'static str> {
         if self.faults.is_full() {
             return None;
         }
@@ -132,7 +137,7 @@ impl Checker<'_> {
     }
 
     /// A misspelled key is reported once, not also as missing.
-    fn require(&mut self, spot: &Spot<'_>, table: &'static Table, meant: &[&str]) {
+    fn require(&mut self, spot: &LocatedValue<'_>, table: &'static Table, meant: &[&str]) {
         for key in table.keys.iter().filter(|key| key.required) {
             let is_there = |name| spot.node.entry(name).is_some() || meant.contains(&name);
             if !is_there(key.name) && !key.unless.is_some_and(is_there) {
@@ -150,7 +155,7 @@ impl Checker<'_> {
         }
     }
 
-    fn list(&mut self, spot: &Spot<'_>, list: &'static List) {
+    fn list(&mut self, spot: &LocatedValue<'_>, list: &'static List) {
         let Content::List(items) = &spot.node.content else {
             let one = spot
                 .node
@@ -175,7 +180,7 @@ impl Checker<'_> {
             return;
         }
         for (index, item) in items.iter().enumerate() {
-            let item = Spot {
+            let item = LocatedValue {
                 node: item,
                 path: spot.path.index(index),
                 key: item.place,
@@ -184,13 +189,14 @@ impl Checker<'_> {
         }
     }
 
-    fn plugin(&mut self, spot: &Spot<'_>, plugin: &'static Plugin) {
+    fn plugin(&mut self, spot: &LocatedValue<'_>, plugin: &'static Plugin) {
         let table = plugin.table;
         let Content::Map(entries) = &spot.node.content else {
             return self.no_mapping(spot, &format!("a mapping with {}", list_keys(table)));
         };
         let name = spot.node.get("plugin");
-        let is_none = plugin.others == Others::KeptOrNone && name.is_some_and(Node::is_null);
+        let is_none =
+            plugin.others == UnknownPlugins::KeptOrNone && name.is_some_and(Node::is_null);
         let known = name.and_then(Node::text).and_then(|name| plugin.find(name));
         let mut meant = Vec::new();
         for entry in entries {
@@ -215,7 +221,7 @@ impl Checker<'_> {
         }
     }
 
-    fn parameters(&mut self, spot: &Spot<'_>, parameters: &Parameters) {
+    fn parameters(&mut self, spot: &LocatedValue<'_>, parameters: &Parameters) {
         match parameters {
             Parameters::Table(table) => self.map(spot, table),
             Parameters::Free => self.free_map(spot),
@@ -223,7 +229,7 @@ impl Checker<'_> {
     }
 
     /// If `parameters` itself is missing, reports the parameters that the plugin requires.
-    fn require_parameters(&mut self, spot: &Spot<'_>, parameters: &Parameters) {
+    fn require_parameters(&mut self, spot: &LocatedValue<'_>, parameters: &Parameters) {
         let Parameters::Table(table) = parameters else {
             return;
         };
@@ -240,7 +246,7 @@ impl Checker<'_> {
         }
     }
 
-    fn unknown_plugin(&mut self, spot: &Spot<'_>, plugin: &Plugin) {
+    fn unknown_plugin(&mut self, spot: &LocatedValue<'_>, plugin: &Plugin) {
         let Some(entry) = spot.node.entry("plugin") else {
             return;
         };
@@ -248,7 +254,9 @@ impl Checker<'_> {
             return;
         };
         // Invalid names have already been reported.
-        if plugin.others != Others::Refused || (super::rule::PLUGIN_NAME.check)(name).is_err() {
+        if plugin.others != UnknownPlugins::Refused
+            || (super::rule::PLUGIN_NAME.check)(name).is_err()
+        {
             return;
         }
         let offered = plugin.known.iter().map(|known| known.name);
@@ -262,7 +270,7 @@ impl Checker<'_> {
             .push(entry.value.place, &spot.path.key("plugin"), message);
     }
 
-    fn text(&mut self, spot: &Spot<'_>, rule: &Rule) {
+    fn text(&mut self, spot: &LocatedValue<'_>, rule: &Rule) {
         let Some(text) = spot.node.text() else {
             return self.unexpected(spot, rule.expected);
         };
@@ -284,7 +292,7 @@ impl Checker<'_> {
         }
     }
 
-    fn whole(&mut self, spot: &Spot<'_>, least: u64, most: u64) {
+    fn whole(&mut self, spot: &LocatedValue<'_>, least: u64, most: u64) {
         let number = spot.node.text().and_then(whole_number);
         if number.is_none_or(|number| !(least..=most).contains(&number)) {
             let expected = if least == most {
@@ -296,7 +304,7 @@ impl Checker<'_> {
         }
     }
 
-    fn word(&mut self, spot: &Spot<'_>, words: &[&'static str]) {
+    fn word(&mut self, spot: &LocatedValue<'_>, words: &[&'static str]) {
         let text = spot.node.text();
         if text.is_some_and(|text| words.contains(&text)) {
             return;

@@ -30,13 +30,13 @@ use super::tree::{Content, Node, Position, Scalar};
 
 /// A value that passed the checks but cannot be read.
 #[derive(Debug)]
-pub(super) struct Misread {
+pub(super) struct UnreadableValue {
     pub(super) place: Position,
     pub(super) expected: &'static str,
 }
 
 /// The value, or what could not be read.
-pub(super) type Read<T> = Result<T, Misread>;
+pub(super) type Read<T> = Result<T, UnreadableValue>;
 
 /// How long release commands may take by default; the same as a build.
 const RELEASE_TIMEOUT: Span = Span::seconds(30 * 60);
@@ -205,7 +205,7 @@ fn stop(node: &Node) -> Read<StopSpec> {
         None => usual.signal,
         Some(signal) => {
             let text = text(signal)?;
-            stop_signal(text.strip_prefix("SIG").unwrap_or(&text)).ok_or(Misread {
+            stop_signal(text.strip_prefix("SIG").unwrap_or(&text)).ok_or(UnreadableValue {
                 place: signal.place,
                 expected: "a signal",
             })?
@@ -234,7 +234,7 @@ fn amount<T>(node: &Node, key: &str, parse: fn(&str) -> Option<T>) -> Read<Optio
         return Ok(None);
     };
     let read = value.text().and_then(parse);
-    read.map(Some).ok_or(Misread {
+    read.map(Some).ok_or(UnreadableValue {
         place: value.place,
         expected: "a quantity",
     })
@@ -305,7 +305,7 @@ fn free(node: &Node) -> Read<Value> {
     match &node.content {
         Content::List(items) => items.iter().map(|item| free(item)).collect(),
         Content::Map(_) => free_map(node).map(|map| Value::Object(map.into_iter().collect())),
-        Content::Scalar(scalar) => scalar.json().map_err(|expected| Misread {
+        Content::Scalar(scalar) => scalar.json().map_err(|expected| UnreadableValue {
             place: node.place,
             expected,
         }),
@@ -313,7 +313,7 @@ fn free(node: &Node) -> Read<Value> {
 }
 
 fn need<'a>(node: &'a Node, key: &str) -> Read<&'a Node> {
-    node.get(key).ok_or(Misread {
+    node.get(key).ok_or(UnreadableValue {
         place: node.place,
         expected: "a mapping with every required key",
     })
@@ -325,14 +325,14 @@ fn items<'a>(node: &'a Node, key: &str) -> impl Iterator<Item = &'a Node> + use<
 }
 
 fn text(node: &Node) -> Read<String> {
-    node.text().map(str::to_owned).ok_or(Misread {
+    node.text().map(str::to_owned).ok_or(UnreadableValue {
         place: node.place,
         expected: "text",
     })
 }
 
 fn name<T>(node: &Node, parse: impl Fn(&str) -> Result<T, NameError>) -> Read<T> {
-    parse(&text(node)?).map_err(|error| Misread {
+    parse(&text(node)?).map_err(|error| UnreadableValue {
         place: node.place,
         expected: error.rule,
     })
@@ -346,7 +346,7 @@ fn whole(node: &Node, key: &str, default: u32) -> Read<u32> {
         .text()
         .and_then(whole_number)
         .and_then(|number| u32::try_from(number).ok())
-        .ok_or(Misread {
+        .ok_or(UnreadableValue {
             place: value.place,
             expected: "a whole number",
         })
@@ -356,10 +356,13 @@ fn boolean(node: &Node, key: &str) -> Read<bool> {
     let Some(value) = node.get(key) else {
         return Ok(false);
     };
-    value.scalar().and_then(Scalar::boolean).ok_or(Misread {
-        place: value.place,
-        expected: "true or false",
-    })
+    value
+        .scalar()
+        .and_then(Scalar::boolean)
+        .ok_or(UnreadableValue {
+            place: value.place,
+            expected: "true or false",
+        })
 }
 
 fn optional_span(node: Option<&Node>, key: &str) -> Read<Option<Span>> {
@@ -372,8 +375,11 @@ fn span(node: &Node, key: &str, default: Span) -> Read<Span> {
     let Some(value) = node.get(key) else {
         return Ok(default);
     };
-    value.text().and_then(quantity::span).ok_or(Misread {
-        place: value.place,
-        expected: "a duration",
-    })
+    value
+        .text()
+        .and_then(quantity::span)
+        .ok_or(UnreadableValue {
+            place: value.place,
+            expected: "a duration",
+        })
 }

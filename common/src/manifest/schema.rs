@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use super::format::ROOT;
 use super::limits::VARIABLES_MAX;
 use super::rule::Rule;
-use super::shape::{Key, List, Others, Parameters, Plugin, Shape, Table};
+use super::shape::{Key, List, Parameters, Plugin, Shape, Table, UnknownPlugins};
 
 /// The schema of a manifest.
 #[must_use]
@@ -113,11 +113,11 @@ fn plugin(plugin: &Plugin) -> Map<String, Value> {
     let mut schema = table(plugin.table);
     let names: Vec<&str> = plugin.known.iter().map(|known| known.name).collect();
     let name = match plugin.others {
-        Others::Refused => Some(json!({"enum": names})),
-        Others::Kept if names.is_empty() => None,
+        UnknownPlugins::Refused => Some(json!({"enum": names})),
+        UnknownPlugins::Kept if names.is_empty() => None,
         // The names come first, so that editors offer them.
-        Others::Kept => Some(json!({"anyOf": [{"enum": names}, {"type": "string"}]})),
-        Others::KeptOrNone => Some(json!({"type": ["string", "null"]})),
+        UnknownPlugins::Kept => Some(json!({"anyOf": [{"enum": names}, {"type": "string"}]})),
+        UnknownPlugins::KeptOrNone => Some(json!({"type": ["string", "null"]})),
     };
     if let Some(name) = name
         && let Some(Value::Object(property)) = schema
@@ -128,7 +128,7 @@ fn plugin(plugin: &Plugin) -> Map<String, Value> {
         property.remove("pattern");
         property.extend(object(name));
     }
-    if plugin.others == Others::KeptOrNone {
+    if plugin.others == UnknownPlugins::KeptOrNone {
         schema.insert("required".to_owned(), json!(["plugin"]));
     }
     let cases: Vec<Value> = plugin

@@ -26,12 +26,12 @@ pub struct Setting {
     /// The column in characters, from 1.
     pub column: u32,
     /// The value.
-    pub value: Given,
+    pub value: SettingValue,
 }
 
 /// The value of a setting, as written.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Given {
+pub enum SettingValue {
     /// No value: the same as if the setting were missing.
     Nothing,
     /// Text, a number, or a boolean.
@@ -112,20 +112,20 @@ fn setting(entry: &Entry, keys: &[&str], faults: &mut Faults) -> Option<Setting>
     }
 }
 
-fn given(node: &Node) -> Result<Given, (Position, String)> {
+fn given(node: &Node) -> Result<SettingValue, (Position, String)> {
     match &node.content {
-        Content::Scalar(scalar) if scalar.is_null() => Ok(Given::Nothing),
-        Content::Scalar(scalar) => Ok(Given::Text(scalar.text.clone())),
+        Content::Scalar(scalar) if scalar.is_null() => Ok(SettingValue::Nothing),
+        Content::Scalar(scalar) => Ok(SettingValue::Text(scalar.text.clone())),
         Content::List(items) => {
             let text = |item: &Node| {
                 let text = item.text().map(str::to_owned);
                 text.ok_or_else(|| (item.place, format!("found {}; expected text", found(item))))
             };
             let texts: Result<Vec<String>, _> = items.iter().map(|item| text(item)).collect();
-            texts.map(Given::List)
+            texts.map(SettingValue::List)
         }
         Content::Map(_) => free_map(node)
-            .map(Given::Map)
+            .map(SettingValue::Map)
             .map_err(|misread| (misread.place, misread.expected.to_owned())),
     }
 }

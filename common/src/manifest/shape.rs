@@ -115,7 +115,7 @@ pub(super) struct Plugin {
     /// The plugins whose parameters are checked.
     pub(super) known: &'static [KnownPlugin],
     /// How to treat other plugins.
-    pub(super) others: Others,
+    pub(super) others: UnknownPlugins,
 }
 
 impl Plugin {
@@ -143,7 +143,7 @@ pub(super) enum Parameters {
 
 /// How to treat a plugin that is not in the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Others {
+pub(super) enum UnknownPlugins {
     /// Report it as a fault.
     Refused,
     /// Accept it. Whether a node offers it is only known when the application is deployed.

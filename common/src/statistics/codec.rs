@@ -28,7 +28,7 @@ const PAGE_POWER: u32 = 12;
 /// The bytes are not a moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the statistics are damaged, or in a format that this release does not support")]
-pub struct Damaged;
+pub struct DecodeError;
 
 impl Moment {
     /// Appends the moment to `bytes`.
@@ -68,7 +68,7 @@ impl Moment {
     ///
     /// # Errors
     /// If there is no moment.
-    pub fn read(bytes: &mut &[u8]) -> Result<Self, Damaged> {
+    pub fn read(bytes: &mut &[u8]) -> Result<Self, DecodeError> {
         Self::read_within(bytes, SeriesOf::Instance, None)
     }
 
@@ -81,7 +81,7 @@ impl Moment {
         bytes: &mut &[u8],
         series: SeriesOf,
         only: Option<ApplicationId>,
-    ) -> Result<Self, Damaged> {
+    ) -> Result<Self, DecodeError> {
         let (names, machine) = read_head(bytes)?;
         let mut moment = Self {
             machine,
@@ -97,7 +97,7 @@ impl Moment {
             };
             let name = optional(HAS_TYPE)?.map(|index| {
                 let index = usize::try_from(index).ok();
-                index.and_then(|index| names.get(index)).ok_or(Damaged)
+                index.and_then(|index| names.get(index)).ok_or(DecodeError)
             });
             let name = name.transpose()?;
             let version = optional(HAS_VERSION)?.map(VersionNumber);
@@ -121,7 +121,7 @@ impl Moment {
     ///
     /// # Errors
     /// If there is no moment.
-    pub fn read_machine(mut bytes: &[u8]) -> Result<Self, Damaged> {
+    pub fn read_machine(mut bytes: &[u8]) -> Result<Self, DecodeError> {
         let (_, machine) = read_head(&mut bytes)?;
         Ok(Self {
             machine,
@@ -130,14 +130,14 @@ impl Moment {
     }
 }
 
-fn read_head(bytes: &mut &[u8]) -> Result<(Vec<InstanceTypeName>, Option<Machine>), Damaged> {
+fn read_head(bytes: &mut &[u8]) -> Result<(Vec<InstanceTypeName>, Option<Machine>), DecodeError> {
     let mut names = Vec::new();
     for _ in 0..read(bytes)? {
-        let length = usize::try_from(read(bytes)?).map_err(|_| Damaged)?;
-        let (name, rest) = bytes.split_at_checked(length).ok_or(Damaged)?;
+        let length = usize::try_from(read(bytes)?).map_err(|_| DecodeError)?;
+        let (name, rest) = bytes.split_at_checked(length).ok_or(DecodeError)?;
         *bytes = rest;
-        let name = std::str::from_utf8(name).map_err(|_| Damaged)?;
-        names.push(InstanceTypeName::parse(name).map_err(|_| Damaged)?);
+        let name = std::str::from_utf8(name).map_err(|_| DecodeError)?;
+        names.push(InstanceTypeName::parse(name).map_err(|_| DecodeError)?);
     }
     let machine = match read(bytes)? {
         0 => None,
@@ -185,7 +185,7 @@ fn write_amount(bytes: &mut Vec<u8>, distance: u64, names: [(u64, Option<u64>); 
     }
 }
 
-fn read_amount(bytes: &mut &[u8], flags: u64) -> Result<Amount, Damaged> {
+fn read_amount(bytes: &mut &[u8], flags: u64) -> Result<Amount, DecodeError> {
     let mut amount = Amount::default();
     if flags & HAS_REQUESTS != 0 {
         amount.errors = read(bytes)?;
@@ -193,7 +193,7 @@ fn read_amount(bytes: &mut &[u8], flags: u64) -> Result<Amount, Damaged> {
         amount.bytes_out = read(bytes)?;
         let (first, buckets) = (read(bytes)?, read(bytes)?);
         if first.saturating_add(buckets) > length(BUCKETS) {
-            return Err(Damaged);
+            return Err(DecodeError);
         }
         let length = |count: u64| usize::try_from(count).unwrap_or(0);
         let mut counts = Vec::with_capacity(length(first.saturating_add(buckets)));
@@ -230,10 +230,10 @@ impl Record {
     ///
     /// # Errors
     /// If this release does not support the format.
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, Damaged> {
-        let (&format, mut bytes) = bytes.split_first().ok_or(Damaged)?;
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let (&format, mut bytes) = bytes.split_first().ok_or(DecodeError)?;
         if format != FORMAT {
-            return Err(Damaged);
+            return Err(DecodeError);
         }
         let bytes = &mut bytes;
         let mut record = Self {
@@ -270,7 +270,7 @@ fn write(bytes: &mut Vec<u8>, mut number: u64) {
     bytes.push(u8::try_from(number).unwrap_or(0));
 }
 
-fn read(bytes: &mut &[u8]) -> Result<u64, Damaged> {
+fn read(bytes: &mut &[u8]) -> Result<u64, DecodeError> {
     let (mut number, mut shift) = (0, 0_u32);
     while let Some((&byte, rest)) = bytes.split_first() {
         *bytes = rest;
@@ -283,7 +283,7 @@ fn read(bytes: &mut &[u8]) -> Result<u64, Damaged> {
             break;
         }
     }
-    Err(Damaged)
+    Err(DecodeError)
 }
 
 #[cfg(test)]
@@ -362,7 +362,12 @@ mod tests {
         moment().write(&mut bytes);
 
         while bytes.pop().is_some() {
-            assert_eq!(Moment::read(&mut &*bytes), Err(Damaged), "{}", bytes.len());
+            assert_eq!(
+                Moment::read(&mut &*bytes),
+                Err(DecodeError),
+                "{}",
+                bytes.len()
+            );
         }
     }
 
@@ -370,7 +375,7 @@ mod tests {
         #[test]
         fn any_bytes_are_read_without_harm(bytes: Vec<u8>) {
             let read = Record::from_bytes(&bytes);
-            prop_assert!(read.is_ok() || read == Err(Damaged));
+            prop_assert!(read.is_ok() || read == Err(DecodeError));
         }
 
         #[test]

@@ -76,7 +76,7 @@ impl Forwarder {
             self.send_some().await;
         }
         let rest = async {
-            while self.send_some().await != Sent::Everything {
+            while self.send_some().await != SendOutcome::Everything {
                 looks.tick().await;
             }
         };
@@ -86,24 +86,24 @@ impl Forwarder {
         self.written
     }
 
-    async fn send_some(&mut self) -> Sent {
+    async fn send_some(&mut self) -> SendOutcome {
         let piece = match self.pending.take() {
             Some(piece) => piece,
             None => match self.next_piece() {
                 Ok(Some(piece)) => piece,
-                Ok(None) => return Sent::Everything,
+                Ok(None) => return SendOutcome::Everything,
                 Err(error) => {
                     tracing::warn!(job = %self.job, %error, "could not read a build's output");
-                    return Sent::Nothing;
+                    return SendOutcome::Nothing;
                 }
             },
         };
         if self.append(&piece.bytes).await {
             self.read = piece.next;
-            Sent::Some
+            SendOutcome::Some
         } else {
             self.pending = Some(piece);
-            Sent::Nothing
+            SendOutcome::Nothing
         }
     }
 
@@ -148,7 +148,7 @@ impl Forwarder {
 
 /// The result of an attempt to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Sent {
+enum SendOutcome {
     /// Everything had been sent before.
     Everything,
     /// A piece was sent; there may be more.

@@ -114,7 +114,7 @@ mod tests {
 
     use crate::crash_point::Crash;
     use crate::directories::Directories;
-    use crate::fetch::About;
+    use crate::fetch::PackageMetadata;
     use crate::samples;
     use package::Summary;
 
@@ -130,7 +130,7 @@ mod tests {
 
         assert!(keep_packages(&packages, &BTreeSet::new(), true).unwrap());
 
-        assert!(About::read(&directory).unwrap().is_synced);
+        assert!(PackageMetadata::read(&directory).unwrap().is_synced);
     }
 
     #[test]
@@ -143,7 +143,7 @@ mod tests {
 
         // A heart that restarts in this boot must know it too.
         assert!(!packages(&directories, "boot").sync().unwrap());
-        assert!(!About::read(&directory).unwrap().is_synced);
+        assert!(!PackageMetadata::read(&directory).unwrap().is_synced);
         assert!(packages(&directories, "next boot").sync().unwrap());
     }
 
@@ -172,7 +172,7 @@ mod tests {
     fn unpacked(directories: &Directories) -> PathBuf {
         let directory = directories.package(&samples::package("content").digest);
         std::fs::create_dir_all(&directory).unwrap();
-        let about = About::new(&Summary::default(), "boot".to_owned());
+        let about = PackageMetadata::new(&Summary::default(), "boot".to_owned());
         about.write(&directory).unwrap();
         directory
     }

@@ -12,7 +12,9 @@ use tokio::sync::watch;
 use super::Executor;
 use crate::ending::{End, last_words};
 use crate::failure::failure;
-use crate::health::{Course, LISTENS_EVERY, StartCheck, Verdict, falls_silent, is_left_behind};
+use crate::health::{
+    HealthState, LISTENS_EVERY, StartCheck, Verdict, falls_silent, is_left_behind,
+};
 use crate::local::Event;
 use crate::runs;
 use crate::shim::{ExitRecord, ProcessRecord};
@@ -184,7 +186,7 @@ impl Supervision {
         let Some(check) = &self.check else {
             return std::future::pending().await;
         };
-        let mut course = Course::begin(is_ready);
+        let mut course = HealthState::begin(is_ready);
         let mut from_here = None;
         loop {
             let (spec, answer) = check.next_answer(&self.process.shim, &mut from_here).await;

@@ -27,7 +27,7 @@ pub(super) const ABOUT: &str = "about.json";
 
 /// The size and state of an unpacked package.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct About {
+pub(crate) struct PackageMetadata {
     /// The disk space that its files use.
     pub(crate) bytes: u64,
     /// The boot in which it was unpacked.
@@ -36,7 +36,7 @@ pub(crate) struct About {
     pub(crate) is_synced: bool,
 }
 
-impl About {
+impl PackageMetadata {
     pub(crate) fn new(summary: &Summary, boot_id: String) -> Self {
         Self {
             bytes: summary.bytes_on_disk,
@@ -59,7 +59,7 @@ impl About {
 }
 
 /// A package that nothing needs.
-struct Unused {
+struct UnusedPackage {
     digest: Digest,
     bytes: u64,
     used: SystemTime,
@@ -111,7 +111,7 @@ impl Packages {
             .complete()?
             .into_iter()
             .map(|digest| self.directories.package(&digest))
-            .filter_map(|directory| Some((About::read(&directory).ok()?, directory)))
+            .filter_map(|directory| Some((PackageMetadata::read(&directory).ok()?, directory)))
             .filter(|(about, _)| !about.is_synced)
             .collect();
         rustix::fs::syncfs(fs::File::open(self.directories.root())?)
@@ -147,7 +147,7 @@ impl Packages {
     pub(crate) fn clean_up(&self) -> io::Result<()> {
         fs::create_dir_all(self.directories.partial_packages())?;
         for digest in self.complete()? {
-            let is_reliable = About::read(&self.directories.package(&digest))
+            let is_reliable = PackageMetadata::read(&self.directories.package(&digest))
                 .is_ok_and(|about| about.is_synced || about.boot_id == self.boot_id);
             if is_reliable {
                 continue;
@@ -197,15 +197,15 @@ impl Packages {
         remove_if_present(&doomed)
     }
 
-    fn unused(&self, needed: &BTreeSet<Digest>) -> io::Result<Vec<Unused>> {
+    fn unused(&self, needed: &BTreeSet<Digest>) -> io::Result<Vec<UnusedPackage>> {
         let mut unused = Vec::new();
         for digest in self.complete()? {
             if needed.contains(&digest) {
                 continue;
             }
             let directory = self.directories.package(&digest);
-            unused.push(Unused {
-                bytes: About::read(&directory).map_or(0, |about| about.bytes),
+            unused.push(UnusedPackage {
+                bytes: PackageMetadata::read(&directory).map_or(0, |about| about.bytes),
                 used: fs::metadata(&directory)?.modified()?,
                 digest,
             });

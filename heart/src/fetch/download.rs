@@ -30,7 +30,7 @@ const DOWNLOAD_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Durat
 /// How long a download waits for the pacemaker. A stopped or unreachable pacemaker must not block one of the few
 /// permits: the next attempt may reach another one.
 #[derive(Clone, Copy)]
-struct Patience {
+struct DownloadTimeouts {
     /// For the response.
     answer: Duration,
     /// For each further piece.
@@ -39,7 +39,7 @@ struct Patience {
 
 /// The pacemaker only opens a file before it responds, which takes seconds on a busy disk. Gaps between bytes may be
 /// longer: after losing several packets in a row, TCP may wait more than ten seconds before it sends them again.
-const PATIENCE: Patience = Patience {
+const PATIENCE: DownloadTimeouts = DownloadTimeouts {
     answer: Duration::from_secs(10),
     bytes: Duration::from_secs(20),
 };
@@ -57,14 +57,14 @@ struct Partial {
 
 /// Why an attempt ended early.
 #[derive(Debug)]
-enum Broken {
+enum DownloadError {
     /// The connection failed, or nothing arrived. Another attempt may succeed.
     Off(Failure),
     /// A disk error, a refusal, or too many bytes.
     ForGood(Failure),
 }
 
-impl From<pacemaker_client::Error> for Broken {
+impl From<pacemaker_client::Error> for DownloadError {
     fn from(error: pacemaker_client::Error) -> Self {
         let failure = failure_of(FailureCode::FetchFailed, &error);
         if error.is_unreachable() {
@@ -75,7 +75,7 @@ impl From<pacemaker_client::Error> for Broken {
     }
 }
 
-impl Broken {
+impl DownloadError {
     fn silent(waited: Duration) -> Self {
         let text =
             format!("could not download the package: the pacemaker sent nothing for {waited:?}");
@@ -121,8 +121,8 @@ impl Packages {
             let before = partial.length;
             match self.download_some(package, &mut partial, PATIENCE).await {
                 Ok(()) => {}
-                Err(Broken::ForGood(failure)) => return Err(failure),
-                Err(Broken::Off(failure)) => {
+                Err(DownloadError::ForGood(failure)) => return Err(failure),
+                Err(DownloadError::Off(failure)) => {
                     pieced |= partial.length > 0;
                     attempts = if partial.length > before {
                         1
@@ -144,23 +144,23 @@ impl Packages {
         &self,
         package: &PackageReference,
         partial: &mut Partial,
-        patience: Patience,
-    ) -> Result<(), Broken> {
+        patience: DownloadTimeouts,
+    ) -> Result<(), DownloadError> {
         let answer = self
             .client
             .download_package(&package.digest, partial.length);
         let mut stream = timeout(patience.answer, answer)
             .await
-            .map_err(|_| Broken::silent(patience.answer))??;
+            .map_err(|_| DownloadError::silent(patience.answer))??;
         let before = partial.length;
         while let Some(bytes) = timeout(patience.bytes, stream.next())
             .await
-            .map_err(|_| Broken::silent(patience.bytes))?
+            .map_err(|_| DownloadError::silent(patience.bytes))?
         {
             let bytes = bytes?;
             if partial.length + bytes.len() as u64 > package.size {
-                partial.discard().await.map_err(Broken::ForGood)?;
-                return Err(Broken::ForGood(damaged(
+                partial.discard().await.map_err(DownloadError::ForGood)?;
+                return Err(DownloadError::ForGood(damaged(
                     package,
                     "it is larger than expected",
                 )));
@@ -168,12 +168,12 @@ impl Packages {
             partial
                 .append(&bytes)
                 .await
-                .map_err(|error| Broken::ForGood(disk(&error)))?;
+                .map_err(|error| DownloadError::ForGood(disk(&error)))?;
             self.crash.at(CrashPoint::DuringFetch);
         }
         if partial.length == before {
-            partial.discard().await.map_err(Broken::ForGood)?;
-            return Err(Broken::ForGood(damaged(
+            partial.discard().await.map_err(DownloadError::ForGood)?;
+            return Err(DownloadError::ForGood(damaged(
                 package,
                 "it is smaller than expected",
             )));
@@ -328,7 +328,7 @@ mod tests {
         let mut partial = Partial::open(place.path().join("partial"), package.size)
             .await
             .unwrap();
-        let patience = Patience {
+        let patience = DownloadTimeouts {
             answer: Duration::from_millis(100),
             bytes: Duration::from_millis(200),
         };
@@ -338,7 +338,7 @@ mod tests {
             .await
             .unwrap_err();
         stopped.await.unwrap();
-        let Broken::Off(failure) = broken else {
+        let DownloadError::Off(failure) = broken else {
             panic!("it is worth another try");
         };
         (failure, partial.length)

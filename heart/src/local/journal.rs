@@ -75,7 +75,7 @@ impl Journal {
     pub(crate) fn open(path: &Path) -> Result<(Self, BTreeMap<InstanceId, Entry>), Error> {
         let (
             database,
-            Stored {
+            JournalContent {
                 entries,
                 unreadable,
             },
@@ -140,7 +140,7 @@ impl Drop for Journal {
 }
 
 /// The content of the journal when it is opened.
-struct Stored {
+struct JournalContent {
     entries: BTreeMap<InstanceId, Entry>,
     /// Instances with invalid entries.
     unreadable: Vec<InstanceId>,
@@ -156,13 +156,13 @@ fn open(path: &Path) -> Result<Database, redb::Error> {
 
 /// Reads everything. An invalid entry is treated as missing: its instance is removed like any other that is not in the
 /// journal, and laid out again if it is still assigned.
-fn load(path: &Path) -> Result<(Database, Stored), Error> {
+fn load(path: &Path) -> Result<(Database, JournalContent), Error> {
     let open_error = |source: redb::Error| Error::Open {
         path: path.to_owned(),
         source: Box::new(source),
     };
     let database = open(path).map_err(open_error)?;
-    let mut stored = Stored {
+    let mut stored = JournalContent {
         entries: BTreeMap::new(),
         unreadable: Vec::new(),
     };

@@ -27,27 +27,27 @@ const INTO_GROUP: u64 = 1 << 33;
 const FAILURE: i32 = 1;
 
 /// The side of a fork on which the caller is.
-pub(super) enum Forked {
+pub(super) enum ForkSide {
     Parent(Pid),
     Child,
 }
 
 /// Forks the calling process, which must have only one thread.
-pub(super) fn fork() -> io::Result<Forked> {
+pub(super) fn fork() -> io::Result<ForkSide> {
     // SAFETY: server and shim always have a single thread, so the child inherits no lock that another thread holds,
     // and may continue like the parent.
     forked(unsafe { libc::fork() })
 }
 
-fn forked(result: libc::pid_t) -> io::Result<Forked> {
+fn forked(result: libc::pid_t) -> io::Result<ForkSide> {
     match result {
         -1 => {
             let error = io::Error::last_os_error();
             let words = format!("could not create a process: {error}");
             Err(io::Error::new(error.kind(), words))
         }
-        0 => Ok(Forked::Child),
-        child => Ok(Forked::Parent(Pid::from_raw(child).ok_or_else(|| {
+        0 => Ok(ForkSide::Child),
+        child => Ok(ForkSide::Parent(Pid::from_raw(child).ok_or_else(|| {
             io::Error::other("fork returned an invalid process ID")
         })?)),
     }
@@ -55,7 +55,7 @@ fn forked(result: libc::pid_t) -> io::Result<Forked> {
 
 /// Does the same, but starts the child in this control group of version 2, if the kernel supports it and a container
 /// allows it.
-pub(super) fn fork_into(group: Option<&File>) -> io::Result<Forked> {
+pub(super) fn fork_into(group: Option<&File>) -> io::Result<ForkSide> {
     let Some(group) = group else {
         return fork();
     };

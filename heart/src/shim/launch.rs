@@ -17,9 +17,9 @@ use nix::sys::signal::SigSet;
 use rustix::pipe::{PipeFlags, pipe_with};
 use rustix::process::{Signal, WaitOptions};
 
-use super::fork::{self, Forked};
-use super::keeper::Keeper;
-use super::lease::Watched;
+use super::fork::{self, ForkSide};
+use super::init::InitProcess;
+use super::lease::LeaseWatcher;
 use super::process::ProcessIdentity;
 use super::record::ProcessRecord;
 use super::specification::{RUN_VARIABLE, Specification, StoredSpecification};
@@ -31,19 +31,19 @@ const DEFAULT_PATH: &str = "/bin:/usr/bin";
 
 /// A started application.
 #[derive(Debug)]
-pub(super) struct Launched {
+pub(super) struct LaunchedProcess {
     /// The identities of the processes.
     pub(super) record: ProcessRecord,
     /// The pipe with its output.
     pub(super) output: OwnedFd,
     /// Its lease, if it needs one.
-    pub(super) lease: Option<Watched>,
+    pub(super) lease: Option<LeaseWatcher>,
     /// The keeper of its PID namespace, if it has a sandbox.
-    pub(super) keeper: Option<Keeper>,
+    pub(super) keeper: Option<InitProcess>,
 }
 
 /// Starts the application of a run. The caller must be a shim. An error is a sentence for the user.
-pub(super) fn launch(stored: &StoredSpecification) -> Result<Launched, String> {
+pub(super) fn launch(stored: &StoredSpecification) -> Result<LaunchedProcess, String> {
     let specification = &stored.specification;
     let lease = hold(specification)?;
     let describe = |error: io::Error| {
@@ -66,7 +66,7 @@ pub(super) fn launch(stored: &StoredSpecification) -> Result<Launched, String> {
             }
             describe(error)
         })?;
-    Ok(Launched {
+    Ok(LaunchedProcess {
         record,
         output,
         lease,
@@ -75,21 +75,23 @@ pub(super) fn launch(stored: &StoredSpecification) -> Result<Launched, String> {
 }
 
 /// Prepares what a sandbox needs before a process enters it.
-fn prepare(sandbox: &Sandbox) -> io::Result<Option<Keeper>> {
+fn prepare(sandbox: &Sandbox) -> io::Result<Option<InitProcess>> {
     if sandbox.beside.is_some() {
         // This process ends with the keeper of the instance.
         return sandbox.join_list().map(|()| None);
     }
     sandbox.limit()?;
-    Keeper::begin().map(Some).inspect_err(|_| sandbox.leave())
+    InitProcess::begin()
+        .map(Some)
+        .inspect_err(|_| sandbox.leave())
 }
 
 /// Checks the lease of an exclusive instance, without which it must not start.
-fn hold(specification: &Specification) -> Result<Option<Watched>, String> {
+fn hold(specification: &Specification) -> Result<Option<LeaseWatcher>, String> {
     let Some(lease) = &specification.lease else {
         return Ok(None);
     };
-    let lease = Watched::begin(lease)
+    let lease = LeaseWatcher::begin(lease)
         .map_err(|error| format!("could not read the lease of exclusive instances: {error}"))?;
     lease.map(Some).ok_or_else(|| {
         "no pacemaker has responded for too long: the exclusive instance may be running on another node"
@@ -110,8 +112,8 @@ fn start(
     let group = sandbox.and_then(|sandbox| sandbox.group.as_ref());
     let birthplace = group.map(Group::birthplace).transpose()?.flatten();
     let child = match fork::fork_into(birthplace.as_ref())? {
-        Forked::Parent(child) => child,
-        Forked::Child => {
+        ForkSide::Parent(child) => child,
+        ForkSide::Child => {
             let entered = match sandbox {
                 Some(sandbox) => enter(&application_output, streams).and_then(|()| sandbox.enter()),
                 None => enter(&application_output, streams).and_then(|()| die_with(shim.pid)),

@@ -108,7 +108,7 @@ impl LeaseFile {
 
 /// A shim's side of the lease.
 #[derive(Debug)]
-pub(super) struct Watched {
+pub(super) struct LeaseWatcher {
     file: File,
     boot: [u8; BOOT_ID_BYTES],
     timer: OwnedFd,
@@ -117,7 +117,7 @@ pub(super) struct Watched {
     until: BootTime,
 }
 
-impl Watched {
+impl LeaseWatcher {
     /// Starts to watch the lease; `None` if it has expired.
     pub(super) fn begin(lease: &Lease) -> io::Result<Option<Self>> {
         let mut watched = Self {
@@ -168,7 +168,7 @@ impl Watched {
     }
 }
 
-impl AsFd for Watched {
+impl AsFd for LeaseWatcher {
     /// Readable when the lease that was last read expires.
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.timer.as_fd()
@@ -272,13 +272,13 @@ mod tests {
             file: directory.path().join("lease"),
             grace: Span(0),
         };
-        assert!(Watched::begin(&lease).is_err(), "there is no file");
+        assert!(LeaseWatcher::begin(&lease).is_err(), "there is no file");
         let mut file = LeaseFile::open(&lease.file).unwrap();
-        assert!(Watched::begin(&lease).unwrap().is_none());
+        assert!(LeaseWatcher::begin(&lease).unwrap().is_none());
 
         file.extend(BootTime::now().after(Span::seconds(60)))
             .unwrap();
-        let mut watched = Watched::begin(&lease).unwrap().unwrap();
+        let mut watched = LeaseWatcher::begin(&lease).unwrap().unwrap();
         assert!(watched.holds().unwrap());
 
         std::fs::write(&lease.file, "nonsense").unwrap();

@@ -11,9 +11,9 @@
 //! Between two runs, the heart adds its own line (`append_line`), which says how the last one ended. Shims of every
 //! release write the output unchanged, so one reader can read all logs.
 
-mod blotter;
+mod decodings;
+mod masker;
 mod masks;
-mod readings;
 mod writer;
 
 use std::fs::{self, File};
@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use blotter::Blotter;
+pub(crate) use masker::Masker;
 pub(crate) use masks::Masks;
 pub(crate) use writer::{Step, Writer, append_line};
 

@@ -17,7 +17,8 @@ const OF_PLATFORM: [&str; 2] = ["PM_SERVICES", "PM_CRON_KEY"];
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secrets {
     pub(super) variables: BTreeMap<String, String>,
-    pub(super) blotted: BTreeSet<String>,
+    #[serde(rename = "blotted")]
+    pub(super) masked: BTreeSet<String>,
 }
 
 /// Does not show the values.
@@ -38,15 +39,15 @@ impl Secrets {
             let Some(value) = environment.remove(name) else {
                 continue;
             };
-            secrets.blotted.extend(texts_to_mask(name, &value));
+            secrets.masked.extend(texts_to_mask(name, &value));
             secrets.variables.insert(name.to_owned(), value);
         }
         secrets
     }
 
     /// The texts to mask.
-    pub(crate) fn blotted(&self) -> &BTreeSet<String> {
-        &self.blotted
+    pub(crate) fn masked(&self) -> &BTreeSet<String> {
+        &self.masked
     }
 
     /// Writes the secrets to a memory file, which only processes with its descriptor can read.
@@ -87,8 +88,8 @@ mod tests {
 
         assert_eq!(environment.keys().collect::<Vec<_>>(), ["HOME"]);
         assert_eq!(secrets.variables.len(), 3);
-        let blotted: Vec<&str> = secrets.blotted.iter().map(String::as_str).collect();
-        assert_eq!(blotted, ["sesame opens", "wxyz1234"]);
+        let masked: Vec<&str> = secrets.masked.iter().map(String::as_str).collect();
+        assert_eq!(masked, ["sesame opens", "wxyz1234"]);
         assert!(!format!("{secrets:?}").contains("sesame"));
         let arrived = Secrets::from_memory(secrets.to_memory().unwrap());
         assert_eq!(arrived.unwrap(), secrets);

@@ -17,11 +17,11 @@ use std::os::fd::{BorrowedFd, OwnedFd};
 
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 
-use super::fork::{self, Forked};
-use super::order::{LaunchRequest, MESSAGE_MAX_BYTES};
+use super::fork::{self, ForkSide};
 use super::prepare;
 use super::record::Started;
 use super::secrets::Secrets;
+use super::start_request::{LaunchRequest, MESSAGE_MAX_BYTES};
 use super::streams::Streams;
 use super::supervise;
 
@@ -34,11 +34,11 @@ pub(super) fn serve(control: BorrowedFd<'_>) -> io::Result<()> {
     prepare::become_server()?;
     while let Some((mut order, answer)) = receive(control)? {
         match fork::fork() {
-            Ok(Forked::Child) => {
+            Ok(ForkSide::Child) => {
                 let streams = order.streams.take();
                 return supervise::run(&order, streams, answer);
             }
-            Ok(Forked::Parent(_)) => {}
+            Ok(ForkSide::Parent(_)) => {}
             // A limit of processes or memory, which must not end the server.
             Err(error) => {
                 let message = error.to_string();

@@ -23,9 +23,9 @@ use rustix::net::{
 };
 use rustix::pipe::{PipeFlags, pipe_with};
 
-use super::order::LaunchRequest;
+use super::orphans;
 use super::record::{self, Started};
-use super::remains;
+use super::start_request::LaunchRequest;
 use super::streams::Streams;
 
 /// How many servers to try. One may have been killed by accident, but not several in a row.
@@ -102,7 +102,7 @@ impl Spawner {
             }
             self.discard(&control);
             // If the shim was killed before it could respond, there may be records and processes of it.
-            remains::kill_recorded(&order.run_directory, Some(&order.marker))
+            orphans::kill_recorded(&order.run_directory, Some(&order.marker))
                 .and_then(|()| record::remove_all(&order.run_directory))
                 .map_err(SpawnError::Ask)?;
         }

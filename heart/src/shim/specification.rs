@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 
 use super::lease::Lease;
 use super::log::{self, LogLimits};
-use super::order::LaunchRequest;
 use super::record::{self, remove_if_present};
 use super::secrets::Secrets;
+use super::start_request::LaunchRequest;
 use super::streams::Streams;
 use crate::sandbox::Sandbox;
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 /// The standard input, output and error of a process.
 #[derive(Clone, Debug)]
-pub struct Streams(Arc<Ends>);
+pub struct Streams(Arc<StreamDescriptors>);
 
 #[derive(Debug)]
-struct Ends {
+struct StreamDescriptors {
     three: [OwnedFd; 3],
     is_terminal: bool,
 }
@@ -27,7 +27,7 @@ impl Streams {
     /// The streams of a process. For a terminal, all three are the same terminal.
     #[must_use]
     pub fn new(three: [OwnedFd; 3], is_terminal: bool) -> Self {
-        Self(Arc::new(Ends { three, is_terminal }))
+        Self(Arc::new(StreamDescriptors { three, is_terminal }))
     }
 
     pub(super) fn three(&self) -> &[OwnedFd; 3] {

@@ -13,14 +13,14 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions};
 
-use super::keeper::Keeper;
-use super::launch::{Launched, launch};
-use super::lease::Watched;
+use super::init::InitProcess;
+use super::launch::{LaunchedProcess, launch};
+use super::lease::LeaseWatcher;
 use super::log::{Step, Writer};
-use super::order::LaunchRequest;
 use super::prepare;
 use super::record::{Ending, ExitRecord, ProcessRecord, Started};
 use super::specification::{Specification, StoredSpecification};
+use super::start_request::LaunchRequest;
 use super::streams::Streams;
 use super::tree;
 use crate::clock::wall_clock;
@@ -125,11 +125,11 @@ struct Supervision<'a> {
     /// When to try again after a failed write.
     disk_retry: Option<Instant>,
     /// The valid lease of an exclusive instance.
-    lease: Option<Watched>,
+    lease: Option<LeaseWatcher>,
     /// True once the lease has expired.
     is_cut_off: bool,
     /// The keeper of the PID namespace, if there is a sandbox.
-    keeper: Option<Keeper>,
+    keeper: Option<InitProcess>,
     /// How often limits stopped the processes in the sandbox.
     refused: Refused,
 }
@@ -138,10 +138,10 @@ impl<'a> Supervision<'a> {
     fn new(
         order: &'a LaunchRequest,
         specification: Specification,
-        launched: Launched,
+        launched: LaunchedProcess,
         signals: SignalFd,
     ) -> io::Result<Self> {
-        let Launched {
+        let LaunchedProcess {
             record,
             output,
             lease,
@@ -326,7 +326,7 @@ impl<'a> Supervision<'a> {
                 let specification = &self.specification;
                 let writer = Writer::open(&specification.log_directory, specification.log_limits)?;
                 self.writer
-                    .insert(writer.blotting(&specification.secrets.blotted))
+                    .insert(writer.masking(&specification.secrets.masked))
             }
         };
         writer.take_from(output.as_fd())

@@ -22,9 +22,9 @@ use ignore::WalkBuilder;
 use super::file::{Content, PathKind, Root, read_text};
 use super::visitor::Visitor;
 
-use condition::{Asked, Condition, Logic, Requirement, Verdict};
-use htaccess::{AccessOrder, Htaccess, Says, Section};
-use rewrite::{Fate, Request};
+use condition::{AccessRequest, Combinator, Condition, Requirement, Verdict};
+use htaccess::{AccessOrder, Directive, Htaccess, Section};
+use rewrite::{Request, RewriteOutcome};
 
 /// The name of these files in Apache.
 const HTACCESS: &str = ".htaccess";
@@ -59,17 +59,17 @@ impl Access {
             };
             let mut refused = all.iter().flat_map(|(_, said)| &said.refused);
             match refused.any(|address| address.is_match(&format!("/{path}")).unwrap_or(true)) {
-                true => Fate::Refused,
+                true => RewriteOutcome::Refused,
                 false => rewrite::fate(rewrites, &request),
             }
         };
-        if fate(&all, path) != Fate::Served {
+        if fate(&all, path) != RewriteOutcome::Served {
             return false;
         }
         // `index.php` also answers for other paths, which may have their own rules.
         let asked = visitor.path();
         let asked = asked.trim_start_matches('/');
-        asked == path || fate(&self.on_the_way(root, asked), asked) != Fate::Refused
+        asked == path || fate(&self.on_the_way(root, asked), asked) != RewriteOutcome::Refused
     }
 
     /// The files that apply to a path, the outermost first, with their directories.
@@ -150,12 +150,12 @@ fn admits<'a>(
     name: &str,
     visitor: Visitor<'_>,
 ) -> bool {
-    let asked = Asked {
+    let asked = AccessRequest {
         visitor,
         variables: all.clone().flat_map(|said| &said.variables).collect(),
     };
     let sections = || all.clone().flat_map(|said| &said.sections);
-    let mut said = Said::default();
+    let mut said = EffectiveRules::default();
     for section in sections().filter(|section| section.files.is_none()) {
         said.add(section, visitor);
     }
@@ -173,21 +173,21 @@ fn admits<'a>(
 
 /// The rules that apply to a request.
 #[derive(Debug, Default)]
-struct Said<'a> {
+struct EffectiveRules<'a> {
     required: Vec<&'a Requirement>,
-    listed: Vec<&'a Says>,
+    listed: Vec<&'a Directive>,
     is_refused: bool,
 }
 
-impl<'a> Said<'a> {
+impl<'a> EffectiveRules<'a> {
     fn add(&mut self, section: &'a Section, visitor: Visitor<'_>) {
         let statements = section.statements.iter();
         let counting = statements.filter(|statement| statement.methods.include(visitor.method));
         let (mut required, mut listed) = (Vec::new(), Vec::new());
         for statement in counting {
             match &statement.says {
-                Says::Require(requirement) => required.push(requirement),
-                Says::Refuse => self.is_refused = true,
+                Directive::Require(requirement) => required.push(requirement),
+                Directive::Refuse => self.is_refused = true,
                 says => listed.push(says),
             }
         }
@@ -199,11 +199,12 @@ impl<'a> Said<'a> {
         }
     }
 
-    fn admits(&self, asked: &Asked<'_>) -> bool {
+    fn admits(&self, asked: &AccessRequest<'_>) -> bool {
         let is_required = !self.required.is_empty();
-        let fulfils = Logic::Any.verdict(self.required.iter().copied(), asked) == Verdict::Granted;
+        let fulfils =
+            Combinator::Any.verdict(self.required.iter().copied(), asked) == Verdict::Granted;
         let mut satisfied = self.listed.iter().rev().filter_map(|says| match says {
-            Says::Satisfy { any } => Some(*any),
+            Directive::Satisfy { any } => Some(*any),
             _ => None,
         });
         let lists = self.lists_admit(asked);
@@ -215,15 +216,15 @@ impl<'a> Said<'a> {
     }
 
     /// The verdict of `Allow` and `Deny`. If it is unclear, access is denied.
-    fn lists_admit(&self, asked: &Asked<'_>) -> bool {
+    fn lists_admit(&self, asked: &AccessRequest<'_>) -> bool {
         let is_met = |condition: &Condition| condition.is_met(asked);
         let (mut order, mut is_allowed, mut is_denied) = (AccessOrder::default(), false, false);
         for says in &self.listed {
             match says {
-                Says::Order(last) => order = *last,
-                Says::Allow(condition) => is_allowed |= is_met(condition) == Some(true),
-                Says::Deny(condition) => is_denied |= is_met(condition) != Some(false),
-                Says::Satisfy { .. } | Says::Require(_) | Says::Refuse => {}
+                Directive::Order(last) => order = *last,
+                Directive::Allow(condition) => is_allowed |= is_met(condition) == Some(true),
+                Directive::Deny(condition) => is_denied |= is_met(condition) != Some(false),
+                Directive::Satisfy { .. } | Directive::Require(_) | Directive::Refuse => {}
             }
         }
         match order {

@@ -22,7 +22,7 @@ use super::body::ResponseBody;
 use super::file::{PathKind, Root};
 use super::path::RequestPath;
 use super::response::{Files, text};
-use super::rules::Course;
+use super::rules::RuleOutcome;
 
 use exchange::{Upload, exchange};
 pub(super) use pool::Pool;
@@ -57,10 +57,10 @@ pub(super) fn choose(files: &Files, path: &str, names: &[String]) -> Option<Scri
         None => files.root.kind(&names.join("/")).is_some(),
     };
     match files.rules().course(names, is_there) {
-        Some(Course::File(_, to)) => {
+        Some(RuleOutcome::File(_, to)) => {
             self::script(&files.root, &to).filter(|script| !script.is_front)
         }
-        Some(Course::Elsewhere(..)) => None,
+        Some(RuleOutcome::Elsewhere(..)) => None,
         None => script,
     }
 }

@@ -17,7 +17,7 @@ use super::compression::{self, Compressed};
 use super::content_type::content_type;
 use super::file::{OpenFile, PathKind, Root, SitePath, read_text};
 use super::path::RequestPath;
-use super::rules::{self, Course, Rules};
+use super::rules::{self, RuleOutcome, Rules};
 use super::visitor::Visitor;
 
 /// The file that is served for a directory.
@@ -102,8 +102,8 @@ fn answer_get<Ignored>(
     let query = request.uri().query();
     let found = find(&mut site.root, &path);
     match site.rules.course(&path.names, found.is_some()) {
-        Some(Course::Elsewhere(status, to)) => return elsewhere(status, &to, query),
-        Some(Course::File(status, to)) => {
+        Some(RuleOutcome::Elsewhere(status, to)) => return elsewhere(status, &to, query),
+        Some(RuleOutcome::File(status, to)) => {
             let target = RequestPath::parse(&to);
             if let Some(Page::File(file, name)) =
                 target.and_then(|path| find(&mut site.root, &path))

@@ -40,7 +40,7 @@ struct Redirect {
 
 /// What to do with a request.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Course {
+pub(super) enum RuleOutcome {
     /// Redirect the client.
     Elsewhere(StatusCode, String),
     /// Answer with this file.
@@ -121,7 +121,7 @@ impl Rules {
     }
 
     /// The redirect for a path. `has_file` says whether there is a file at this path.
-    pub(super) fn course(&self, names: &[String], has_file: bool) -> Option<Course> {
+    pub(super) fn course(&self, names: &[String], has_file: bool) -> Option<RuleOutcome> {
         let mut redirects = self.redirects.iter();
         redirects.find_map(|redirect| {
             if has_file && !redirect.is_forced {
@@ -145,8 +145,8 @@ impl Rules {
                 return None;
             }
             Some(match redirect.status.is_redirection() {
-                true => Course::Elsewhere(redirect.status, to),
-                false => Course::File(redirect.status, to),
+                true => RuleOutcome::Elsewhere(redirect.status, to),
+                false => RuleOutcome::File(redirect.status, to),
             })
         })
     }
@@ -311,7 +311,7 @@ impl Pattern {
 mod tests {
     use super::*;
 
-    fn course(rules: &str, path: &str, has_file: bool) -> Option<Course> {
+    fn course(rules: &str, path: &str, has_file: bool) -> Option<RuleOutcome> {
         let names: Vec<String> = path.split('/').skip(1).map(str::to_owned).collect();
         Rules::read(rules, "").course(&names, has_file)
     }
@@ -322,11 +322,11 @@ mod tests {
                      /secret /404.html 404!\n/* /index.html 200\n/never /there\n/x /y 999\n/z /y 301 Country=de\n";
         let elsewhere = |code, to: &str| {
             let status = StatusCode::from_u16(code).unwrap();
-            Some(Course::Elsewhere(status, to.to_owned()))
+            Some(RuleOutcome::Elsewhere(status, to.to_owned()))
         };
         let file = |code, path: &str| {
             let status = StatusCode::from_u16(code).unwrap();
-            Some(Course::File(status, path.to_owned()))
+            Some(RuleOutcome::File(status, path.to_owned()))
         };
 
         assert_eq!(course(rules, "/old", false), elsewhere(301, "/new"));

@@ -19,11 +19,11 @@ const NODES_MAX: usize = 64;
 /// opened again. Clones share them.
 #[derive(Clone, Debug)]
 pub struct Connections {
-    way: Way,
+    way: ConnectionMode,
 }
 
 #[derive(Clone, Debug)]
-enum Way {
+enum ConnectionMode {
     Plain(reqwest::Client),
     Tls { tls: Tls, pools: Arc<Mutex<Pools>> },
 }
@@ -42,11 +42,11 @@ impl Connections {
     /// If the HTTP client cannot be built.
     pub fn new(tls: Option<&Tls>) -> Result<Self, Error> {
         let way = match tls {
-            Some(tls) => Way::Tls {
+            Some(tls) => ConnectionMode::Tls {
                 tls: tls.clone(),
                 pools: Arc::default(),
             },
-            None => Way::Plain(plain_pool()?),
+            None => ConnectionMode::Plain(plain_pool()?),
         };
         Ok(Self { way })
     }
@@ -55,8 +55,8 @@ impl Connections {
     #[must_use]
     pub fn is_tls(&self) -> bool {
         match &self.way {
-            Way::Tls { .. } => true,
-            Way::Plain(_) => false,
+            ConnectionMode::Tls { .. } => true,
+            ConnectionMode::Plain(_) => false,
         }
     }
 
@@ -66,8 +66,8 @@ impl Connections {
     /// If the HTTP client cannot be built.
     pub fn to(&self, node: NodeId) -> Result<reqwest::Client, Error> {
         let (tls, pools) = match &self.way {
-            Way::Plain(client) => return Ok(client.clone()),
-            Way::Tls { tls, pools } => (tls, pools),
+            ConnectionMode::Plain(client) => return Ok(client.clone()),
+            ConnectionMode::Tls { tls, pools } => (tls, pools),
         };
         let mut pools = pools.lock().unwrap_or_else(PoisonError::into_inner);
         let generation = tls.generation();

@@ -13,7 +13,7 @@ use reqwest::{Method, RequestBuilder, Response};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::transport::{Effort, accept, read_json};
+use crate::transport::{RetryPolicy, accept, read_json};
 use crate::{Client, Error};
 
 /// The type of the answer to a change.
@@ -126,7 +126,7 @@ impl Client {
                 None => request,
             }
         };
-        let effort = Effort::OneRound;
+        let effort = RetryPolicy::OneRound;
         let method = method(endpoint);
         let response = self.transport.send(action, method, &path, effort, build);
         let response = accept(action, response.await?).await?;

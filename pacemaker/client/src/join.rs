@@ -58,9 +58,9 @@ pub async fn fetch_authority(endpoint: &str, fingerprint: &Digest) -> Result<Str
         source,
     };
     let (host, port) = split(endpoint).map_err(connect)?;
-    let seen = Arc::new(Seen::default());
+    let seen = Arc::new(PresentedAuthority::default());
     let config = client_config(
-        Looking {
+        FingerprintVerifier {
             fingerprint: fingerprint.clone(),
             seen: Arc::clone(&seen),
         },
@@ -176,7 +176,7 @@ fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Er
 
 /// The certificate that a handshake has revealed.
 #[derive(Debug, Default)]
-struct Seen(Mutex<SeenAuthority>);
+struct PresentedAuthority(Mutex<SeenAuthority>);
 
 #[derive(Debug, Default)]
 enum SeenAuthority {
@@ -189,7 +189,7 @@ enum SeenAuthority {
     Stranger,
 }
 
-impl Seen {
+impl PresentedAuthority {
     fn put(&self, found: SeenAuthority) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = found;
     }
@@ -201,12 +201,12 @@ impl Seen {
 
 /// Accepts servers that present the authority with this fingerprint, and a certificate signed by it.
 #[derive(Debug)]
-struct Looking {
+struct FingerprintVerifier {
     fingerprint: Digest,
-    seen: Arc<Seen>,
+    seen: Arc<PresentedAuthority>,
 }
 
-impl Looking {
+impl FingerprintVerifier {
     fn verifier(&self, shown: &[CertificateDer<'_>]) -> Option<ServerVerifier> {
         let authority = shown
             .iter()
@@ -219,7 +219,7 @@ impl Looking {
     }
 }
 
-impl ServerCertVerifier for Looking {
+impl ServerCertVerifier for FingerprintVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,

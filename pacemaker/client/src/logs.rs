@@ -7,7 +7,7 @@ use reqwest::{Method, StatusCode};
 
 use crate::Client;
 use crate::error::Error;
-use crate::transport::{ANSWER_TIMEOUT, Effort, WATCH_TIMEOUT, accept};
+use crate::transport::{ANSWER_TIMEOUT, RetryPolicy, WATCH_TIMEOUT, accept};
 
 /// A piece of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,12 +73,18 @@ impl Client {
         let length = bytes.len();
         let response = self
             .transport
-            .send(action, Method::POST, &path, Effort::OneRound, |request| {
-                request
-                    .query(&[("offset", offset)])
-                    .body(bytes.clone())
-                    .timeout(ANSWER_TIMEOUT)
-            })
+            .send(
+                action,
+                Method::POST,
+                &path,
+                RetryPolicy::OneRound,
+                |request| {
+                    request
+                        .query(&[("offset", offset)])
+                        .body(bytes.clone())
+                        .timeout(ANSWER_TIMEOUT)
+                },
+            )
             .await?;
         let told = header_number(&response, LOG_OFFSET);
         if response.status() == StatusCode::CONFLICT
@@ -109,9 +115,13 @@ impl Client {
         };
         let response = self
             .transport
-            .send(action, Method::GET, path, Effort::OneRound, |request| {
-                request.query(&query).timeout(WATCH_TIMEOUT)
-            })
+            .send(
+                action,
+                Method::GET,
+                path,
+                RetryPolicy::OneRound,
+                |request| request.query(&query).timeout(WATCH_TIMEOUT),
+            )
             .await?;
         let response = accept(action, response).await?;
         let told = header_number(&response, LOG_OFFSET);

@@ -17,7 +17,7 @@ use openidconnect::{
 };
 use serde::{Deserialize, Serialize};
 
-pub use self::code::{Begun, Login, proof, scopes};
+pub use self::code::{Login, StartedLogin, proof, scopes};
 
 /// How long a provider may take to answer.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -17,7 +17,7 @@ use tokio_util::io::ReaderStream;
 
 use crate::Client;
 use crate::error::Error;
-use crate::transport::{ANSWER_TIMEOUT, Effort, accept};
+use crate::transport::{ANSWER_TIMEOUT, RetryPolicy, accept};
 
 /// How many attempts without progress end an upload.
 const UPLOAD_ATTEMPTS: u32 = 5;
@@ -49,9 +49,13 @@ impl Client {
         let path = packages::LOOK_UP.path_to(digest);
         let response = self
             .transport
-            .send(action, Method::HEAD, &path, Effort::OneRound, |request| {
-                request.timeout(ANSWER_TIMEOUT)
-            })
+            .send(
+                action,
+                Method::HEAD,
+                &path,
+                RetryPolicy::OneRound,
+                |request| request.timeout(ANSWER_TIMEOUT),
+            )
             .await?;
         if response.status() == StatusCode::NOT_FOUND {
             return Ok(Stored::Part(upload_offset(&response).unwrap_or(0)));
@@ -158,17 +162,23 @@ impl Client {
         let url = packages::UPLOAD.path_to(&package.digest);
         let response = self
             .transport
-            .send(action, Method::PUT, &url, Effort::OneRound, |request| {
-                // On a retry, the body is empty; the upload then resumes at the offset that the answer reports.
-                let body = body
-                    .lock()
-                    .map_or(None, |mut body| body.take())
-                    .unwrap_or_default();
-                request
-                    .header(UPLOAD_OFFSET, offset)
-                    .header(UPLOAD_LENGTH, package.size)
-                    .body(body)
-            })
+            .send(
+                action,
+                Method::PUT,
+                &url,
+                RetryPolicy::OneRound,
+                |request| {
+                    // On a retry, the body is empty; the upload then resumes at the offset that the answer reports.
+                    let body = body
+                        .lock()
+                        .map_or(None, |mut body| body.take())
+                        .unwrap_or_default();
+                    request
+                        .header(UPLOAD_OFFSET, offset)
+                        .header(UPLOAD_LENGTH, package.size)
+                        .body(body)
+                },
+            )
             .await?;
         let response = accept(action, response).await?;
         // The body was shorter than announced: it was empty, or the file has shrunk.
@@ -191,13 +201,19 @@ impl Client {
         let path = packages::DOWNLOAD.path_to(digest);
         let response = self
             .transport
-            .send(action, Method::GET, &path, Effort::OneRound, |request| {
-                if offset == 0 {
-                    request
-                } else {
-                    request.header("range", format!("bytes={offset}-"))
-                }
-            })
+            .send(
+                action,
+                Method::GET,
+                &path,
+                RetryPolicy::OneRound,
+                |request| {
+                    if offset == 0 {
+                        request
+                    } else {
+                        request.header("range", format!("bytes={offset}-"))
+                    }
+                },
+            )
             .await?;
         let response = accept(action, response).await?;
         Ok(response

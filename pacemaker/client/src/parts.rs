@@ -15,7 +15,7 @@ use reqwest::Method;
 
 use crate::Client;
 use crate::error::Error;
-use crate::transport::{Effort, accept};
+use crate::transport::{RetryPolicy, accept};
 
 /// The minimum, average and maximum size of a part, in bytes: small enough that a changed file costs little, and large
 /// enough that a gigabyte has only some ten thousand parts.
@@ -72,11 +72,13 @@ impl Client {
         };
         let action = packages::ASSEMBLE.action;
         let url = packages::ASSEMBLE.path_to(&(application, package.digest.clone()));
-        let sending = self
-            .transport
-            .send(action, Method::PUT, &url, Effort::OneRound, |request| {
-                request.body(body.clone())
-            });
+        let sending = self.transport.send(
+            action,
+            Method::PUT,
+            &url,
+            RetryPolicy::OneRound,
+            |request| request.body(body.clone()),
+        );
         accept(action, sending.await?).await?;
         Ok(true)
     }

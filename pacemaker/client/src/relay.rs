@@ -114,7 +114,11 @@ impl Relay {
         if is_fresh {
             return known;
         }
-        let key = match self.pacemakers.get(&nodes::DOOR, (), &NoQuery {}).await {
+        let key = match self
+            .pacemakers
+            .get(&nodes::API_PROXY_KEY, (), &NoQuery {})
+            .await
+        {
             Ok(told) => Some(told.key),
             Err(error) => {
                 tracing::debug!(%error, "could not get the key for forwarding requests");

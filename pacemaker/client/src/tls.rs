@@ -133,7 +133,7 @@ impl Tls {
         let cluster = identity.cluster.clone();
         let held = HeldIdentity::new(identity, &roots, 0)?;
         let (held, receiver) = watch::channel(Arc::new(held));
-        let resolver = Arc::new(Presented(receiver));
+        let resolver = Arc::new(CertificateResolver(receiver));
         let mut server = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(TlsError::Configuration)?
@@ -206,7 +206,7 @@ impl Tls {
     pub fn client_config(&self, expect: Expect) -> Arc<ClientConfig> {
         let cluster = self.identity().cluster.clone();
         let verifier = ServerVerifier::new(self.roots.clone(), Some(cluster), expect);
-        let resolver = Presented(self.held.subscribe());
+        let resolver = CertificateResolver(self.held.subscribe());
         Arc::new(client_config(verifier, Some(resolver)))
     }
 }
@@ -261,22 +261,23 @@ impl HeldIdentity {
 }
 
 /// Presents the current certificate.
-pub(crate) struct Presented(watch::Receiver<Arc<HeldIdentity>>);
+pub(crate) struct CertificateResolver(watch::Receiver<Arc<HeldIdentity>>);
 
 /// Leaves out the key.
-impl fmt::Debug for Presented {
+impl fmt::Debug for CertificateResolver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Presented").finish_non_exhaustive()
+        f.debug_struct("CertificateResolver")
+            .finish_non_exhaustive()
     }
 }
 
-impl ResolvesServerCert for Presented {
+impl ResolvesServerCert for CertificateResolver {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(Arc::clone(&self.0.borrow().certified))
     }
 }
 
-impl ResolvesClientCert for Presented {
+impl ResolvesClientCert for CertificateResolver {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         Some(Arc::clone(&self.0.borrow().certified))
     }
@@ -328,7 +329,7 @@ pub(crate) fn trusting_nobody() -> ClientConfig {
 
 pub(crate) fn client_config(
     verifier: impl rustls::client::danger::ServerCertVerifier + 'static,
-    presented: Option<Presented>,
+    presented: Option<CertificateResolver>,
 ) -> ClientConfig {
     let builder = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])

@@ -53,7 +53,7 @@ pub(crate) struct Transport {
 
 /// How persistently to retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Effort {
+pub(crate) enum RetryPolicy {
     /// Try each pacemaker once, because the caller retries.
     OneRound,
     /// Repeat the rounds for up to [`SETTLING_PATIENCE`] while a pacemaker is busy.
@@ -117,7 +117,7 @@ impl Transport {
         action: &'static str,
         method: Method,
         path: &str,
-        effort: Effort,
+        effort: RetryPolicy,
         build: impl Fn(RequestBuilder) -> RequestBuilder,
     ) -> Result<Response, Error> {
         let until = Instant::now() + SETTLING_PATIENCE;
@@ -130,7 +130,7 @@ impl Transport {
                 Err(_) => self.route.is_several(),
             };
             let next = Instant::now() + backoff.next_wait();
-            let is_over = effort == Effort::OneRound || next > until;
+            let is_over = effort == RetryPolicy::OneRound || next > until;
             if !is_settling || is_over {
                 return answered;
             }
@@ -143,7 +143,7 @@ impl Transport {
         &self,
         action: &'static str,
         (method, path): (&Method, &str),
-        effort: Effort,
+        effort: RetryPolicy,
         build: &impl Fn(RequestBuilder) -> RequestBuilder,
     ) -> Result<Response, Error> {
         let http = self.http.current()?;
@@ -159,7 +159,7 @@ impl Transport {
                 // An upload can go to another pacemaker with free disk space; a change always goes to the leader.
                 Ok(response)
                     if response.status() == StatusCode::INSUFFICIENT_STORAGE
-                        && effort == Effort::OneRound =>
+                        && effort == RetryPolicy::OneRound =>
                 {
                     full = Some(response);
                 }
@@ -214,7 +214,7 @@ impl Transport {
         path: &str,
         query: &(impl Serialize + Sync),
     ) -> Result<T, Error> {
-        let effort = Effort::UntilSettled;
+        let effort = RetryPolicy::UntilSettled;
         let response = self
             .send(action, Method::GET, path, effort, |request| {
                 request.query(query).timeout(ANSWER_TIMEOUT)
@@ -249,7 +249,7 @@ impl Transport {
         path: &str,
         query: &(impl Serialize + Sync),
     ) -> Result<Option<T>, Error> {
-        let effort = Effort::OneRound;
+        let effort = RetryPolicy::OneRound;
         let response = self
             .send(action, Method::GET, path, effort, |request| {
                 request.query(query).timeout(WATCH_TIMEOUT)
@@ -271,7 +271,7 @@ impl Transport {
         key: Option<&str>,
     ) -> Result<Response, Error> {
         let (action, method) = (endpoint.action, method(endpoint));
-        let effort = Effort::UntilSettled;
+        let effort = RetryPolicy::UntilSettled;
         let response = self
             .send(action, method, path, effort, |request| {
                 let request = request.json(body).timeout(ANSWER_TIMEOUT);
@@ -291,7 +291,7 @@ impl Transport {
         body: &(impl Serialize + Sync),
     ) -> Result<Response, Error> {
         let (action, path) = (endpoint.action, endpoint.path);
-        let effort = Effort::OneRound;
+        let effort = RetryPolicy::OneRound;
         let patience = if self.route.is_several() {
             REPORT_TIMEOUT
         } else {

@@ -206,7 +206,7 @@ pub(crate) fn application(
     let visitor = visitor.watching();
     tokio::spawn(async move {
         let shutdown = visitor.console.shutdown.clone();
-        let following = Following {
+        let following = LogFollower {
             visitor,
             filter,
             positions,
@@ -221,14 +221,14 @@ pub(crate) fn application(
     live::events(receiver)
 }
 
-struct Following {
+struct LogFollower {
     visitor: Visitor,
     filter: Filter,
     positions: Positions,
     lines: BTreeMap<InstanceId, Lines>,
 }
 
-impl Following {
+impl LogFollower {
     async fn run(mut self, id: ApplicationId, sender: &mpsc::Sender<Event>) {
         let (pieces, mut read) = mpsc::channel(WAITING);
         let mut readers = JoinSet::new();

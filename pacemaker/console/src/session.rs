@@ -38,7 +38,7 @@ pub(crate) fn token_of(headers: &HeaderMap) -> Option<HeaderValue> {
 }
 
 /// The state of a login that the browser returns from the provider.
-pub(crate) fn lent(headers: &HeaderMap) -> Option<String> {
+pub(crate) fn login_state(headers: &HeaderMap) -> Option<String> {
     cookie(headers, LOGIN).map(str::to_owned)
 }
 

@@ -6,6 +6,7 @@
 //! their turn comes.
 
 mod addresses;
+mod auto_rollback;
 mod checks;
 mod claims;
 mod data;
@@ -19,7 +20,6 @@ mod only_copies;
 pub(crate) mod packages;
 pub(crate) mod repository;
 pub(crate) mod restart;
-mod retreat;
 mod routes;
 pub(crate) mod scale;
 mod series;
@@ -29,10 +29,10 @@ mod view;
 mod warm;
 
 pub use self::addresses::Addresses;
+pub(crate) use self::auto_rollback::plan_retreat;
 pub use self::checks::check_spec;
 pub(crate) use self::checks::{check_busy, check_idle};
 pub use self::deploy::Deployed;
 pub use self::packages::no_package;
 pub use self::repository::DueFetch;
-pub(crate) use self::retreat::plan_retreat;
 pub(crate) use self::warm::plan_warm;

@@ -5,16 +5,16 @@
 
 mod assignment;
 mod candidates;
-mod crew;
 mod desire;
 mod explain;
 mod goals;
+mod network_faults;
 mod observe;
 mod one_off;
 mod placement;
 mod placing;
-mod reach_in_words;
-mod standing;
+mod progress;
+mod ranking;
 mod task;
 
 pub(crate) use self::candidates::Candidates;
@@ -22,4 +22,4 @@ pub(crate) use self::desire::{Wanted, has_no_process, is_worn};
 pub(crate) use self::explain::quoted;
 pub(crate) use self::observe::{bounded, plan_observations};
 pub(crate) use self::placement::{placement_deadlines, plan_placement};
-pub(crate) use self::standing::{Level, is_silent, is_type_settled, stands};
+pub(crate) use self::progress::{Level, is_silent, is_type_settled, stands};

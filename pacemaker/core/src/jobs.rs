@@ -11,9 +11,9 @@
 
 pub(crate) mod abort;
 mod build;
-mod course;
 mod explain;
 mod failure;
+mod lifecycle;
 pub(crate) mod run;
 mod steps;
 

@@ -40,7 +40,7 @@ pub(crate) struct Transition<'a> {
     /// Touched applications whose own record may have changed, and not only their instances.
     rewritten: BTreeSet<ApplicationId>,
     /// What consecutive placements of one type need not compute again.
-    pub(crate) placing: Option<Placing>,
+    pub(crate) placing: Option<PlacementCache>,
 }
 
 /// The properties of a node that its observers depend on.
@@ -319,7 +319,7 @@ impl<'a> Transition<'a> {
 
 /// A type whose instances are being placed, valid until anything else changes.
 #[derive(Debug)]
-pub(crate) struct Placing {
+pub(crate) struct PlacementCache {
     pub(crate) application: ApplicationId,
     pub(crate) version: VersionNumber,
     /// The position of the type in the version.

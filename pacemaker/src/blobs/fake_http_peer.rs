@@ -31,7 +31,7 @@ use crate::peers::{Group, Pacemakers, REPLICA_PACKAGE};
 
 /// How a peer answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Manner {
+pub(super) enum PeerBehavior {
     /// Correctly.
     Well,
     /// Breaks off in the middle of a body, in either direction, this many times.
@@ -50,16 +50,16 @@ pub(super) struct FakePeer {
     _directory: TempDir,
 }
 
-struct Serving {
+struct FakePeerState {
     store: Store,
-    manner: Manner,
+    manner: PeerBehavior,
     breaks: AtomicU32,
 }
 
 impl FakePeer {
-    pub(super) async fn start(manner: Manner) -> Self {
+    pub(super) async fn start(manner: PeerBehavior) -> Self {
         let (directory, store) = store();
-        let serving = Arc::new(Serving {
+        let serving = Arc::new(FakePeerState {
             store: store.clone(),
             manner,
             breaks: AtomicU32::new(0),
@@ -78,16 +78,19 @@ impl FakePeer {
     }
 }
 
-impl Serving {
+impl FakePeerState {
     fn breaks_off(&self) -> bool {
         match self.manner {
-            Manner::BreaksOff(times) => self.breaks.fetch_add(1, Ordering::Relaxed) < times,
-            Manner::Well | Manner::Lies | Manner::Full => false,
+            PeerBehavior::BreaksOff(times) => self.breaks.fetch_add(1, Ordering::Relaxed) < times,
+            PeerBehavior::Well | PeerBehavior::Lies | PeerBehavior::Full => false,
         }
     }
 }
 
-async fn look_up(State(serving): State<Arc<Serving>>, Path(digest): Path<Digest>) -> Response {
+async fn look_up(
+    State(serving): State<Arc<FakePeerState>>,
+    Path(digest): Path<Digest>,
+) -> Response {
     if serving.store.size(&digest).await.unwrap().is_some() {
         return StatusCode::OK.into_response();
     }
@@ -96,11 +99,11 @@ async fn look_up(State(serving): State<Arc<Serving>>, Path(digest): Path<Digest>
 }
 
 async fn take(
-    State(serving): State<Arc<Serving>>,
+    State(serving): State<Arc<FakePeerState>>,
     Path(digest): Path<Digest>,
     request: Request,
 ) -> Response {
-    if serving.manner == Manner::Full {
+    if serving.manner == PeerBehavior::Full {
         return StatusCode::INSUFFICIENT_STORAGE.into_response();
     }
     let (parts, body) = request.into_parts();
@@ -122,7 +125,7 @@ async fn take(
 }
 
 async fn send(
-    State(serving): State<Arc<Serving>>,
+    State(serving): State<Arc<FakePeerState>>,
     Path(digest): Path<Digest>,
     headers: HeaderMap,
 ) -> Response {
@@ -134,7 +137,7 @@ async fn send(
     let offset: u64 = offset.parse().unwrap();
     let bytes = serving.store.read(&digest, size, offset).await.unwrap();
     let mut bytes: Vec<io::Result<Bytes>> = bytes.unwrap().collect().await;
-    if serving.manner == Manner::Lies {
+    if serving.manner == PeerBehavior::Lies {
         let lie = vec![0; usize::try_from(size - offset).unwrap()];
         bytes = vec![Ok(Bytes::from(lie))];
     }

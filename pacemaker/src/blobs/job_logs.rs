@@ -27,7 +27,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use self::copies::Extent;
-pub(crate) use self::copies::Forwarded;
+pub(crate) use self::copies::ForwardOutcome;
 use super::disk::blocking;
 use super::growing::{AppendError, GrowingFiles, Store};
 use crate::peers::Pacemakers;

@@ -91,9 +91,9 @@ impl Packages {
 
 /// The packages that no version needs, and since when this process has known that.
 #[derive(Debug, Default)]
-pub(super) struct Needless(BTreeMap<Digest, Instant>);
+pub(super) struct UnusedPackages(BTreeMap<Digest, Instant>);
 
-impl Needless {
+impl UnusedPackages {
     /// On the leader: proposes to remove packages that have been unused for long enough.
     pub(super) async fn forget(&mut self, replica: &Replica, proposer: &Proposer) {
         if !proposer.status().is_leader {
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn what_is_needless_again_is_so_from_then_on() {
-        let mut seen = Needless::default();
+        let mut seen = UnusedPackages::default();
         let [one, other] = ["one", "other"].map(|name| Digest::of(name.as_bytes()));
         let only = BTreeSet::from([one.clone()]);
         let both = BTreeSet::from([one, other]);

@@ -13,7 +13,7 @@ use pacemaker_core::certificates::DueCertificate;
 use pacemaker_core::command::{Command, KeepCertificate, NoteCertificateFailure};
 use tokio::time::timeout;
 
-use super::lookup::{Leads, LookupResult, look};
+use super::lookup::{LookupResult, Resolution, look};
 use super::pem::Read;
 use super::sealed::{KEY, known};
 use super::{ACCOUNT, CertificateKeeper, acme, dns, limits, own};
@@ -30,7 +30,7 @@ const AWAY_PAUSE: Span = Span::seconds(5 * 60);
 const PATIENCE: Duration = Duration::from_secs(600);
 
 /// Why a hostname got no certificate.
-struct Refused {
+struct IssueFailure {
     why: String,
     reason: Reason,
 }
@@ -48,7 +48,7 @@ enum Reason {
 }
 
 /// Whether an authority would find a router at a hostname.
-enum Way {
+enum DnsStatus {
     Open,
     /// Nothing answers from here. From outside, a router may still be reachable.
     Unreachable,
@@ -56,7 +56,7 @@ enum Way {
     Closed(String),
 }
 
-impl From<String> for Refused {
+impl From<String> for IssueFailure {
     fn from(why: String) -> Self {
         Self {
             why,
@@ -85,17 +85,17 @@ impl CertificateKeeper {
             return true;
         }
         let way = match &authority {
-            Authority::Own(_) => Way::Open,
+            Authority::Own(_) => DnsStatus::Open,
             Authority::Acme(acme) => self.way(acme, name).await,
         };
         match way {
-            Way::Open => self.obtain(&authority, &due, false).await,
-            Way::Unreachable if due.paused_until.is_none() => {
+            DnsStatus::Open => self.obtain(&authority, &due, false).await,
+            DnsStatus::Unreachable if due.paused_until.is_none() => {
                 self.obtain(&authority, &due, true).await;
             }
             // The authority's last answer is still the reason.
-            Way::Unreachable => return false,
-            Way::Closed(why) => {
+            DnsStatus::Unreachable => return false,
+            DnsStatus::Closed(why) => {
                 self.note_lookup(name, why, due.paused_until).await;
                 return false;
             }
@@ -125,23 +125,23 @@ impl CertificateKeeper {
     }
 
     /// Whether the authority would find a router of this cluster.
-    async fn way(&self, acme: &Acme, name: &str) -> Way {
+    async fn way(&self, acme: &Acme, name: &str) -> DnsStatus {
         if name.starts_with("*.") {
             // For wildcards, it checks the DNS.
             let missing = dns::missing(&dns_program(&self.one_offs.programs));
-            return missing.map_or(Way::Open, Way::Closed);
+            return missing.map_or(DnsStatus::Open, DnsStatus::Closed);
         }
         let (found, routers) = self.look(name, acme.port).await;
         let thumbprint = acme.account.as_ref().map(|account| &account.thumbprint);
         match &found.leads {
-            Leads::Here(known) if known.as_ref() != thumbprint => Way::Closed(
+            Resolution::Here(known) if known.as_ref() != thumbprint => DnsStatus::Closed(
                 "the routers have not received the account at the authority yet".to_owned(),
             ),
-            Leads::Here(_) => Way::Open,
-            Leads::Unreachable => Way::Unreachable,
-            Leads::Unknown | Leads::Elsewhere => {
+            Resolution::Here(_) => DnsStatus::Open,
+            Resolution::Unreachable => DnsStatus::Unreachable,
+            Resolution::Unknown | Resolution::Elsewhere => {
                 let missing = found.missing(name, acme.port, &routers);
-                missing.map_or(Way::Open, Way::Closed)
+                missing.map_or(DnsStatus::Open, DnsStatus::Closed)
             }
         }
     }
@@ -197,7 +197,7 @@ impl CertificateKeeper {
             Ok(signed) => self.keep(authority, name, signed).await,
             Err(refused) => Err(refused),
         };
-        let Err(Refused { why, reason }) = kept else {
+        let Err(IssueFailure { why, reason }) = kept else {
             self.limits().clear();
             return;
         };
@@ -232,14 +232,19 @@ impl CertificateKeeper {
     }
 
     /// Records a certificate that an authority has signed.
-    async fn keep(&self, authority: &Authority, name: &str, signed: Read) -> Result<(), Refused> {
+    async fn keep(
+        &self,
+        authority: &Authority,
+        name: &str,
+        signed: Read,
+    ) -> Result<(), IssueFailure> {
         let (from, until) = (signed.from, signed.until);
         tracing::info!(hostname = name, %until, "got a new certificate for a hostname");
         let certificate = known(&self.one_offs.sealer, signed, Some(authority.name()));
         let at = wall_clock();
         let keep = Command::KeepCertificate(KeepCertificate { certificate, at });
         let kept = self.propose(keep).await;
-        kept.map_err(|rejection| Refused::from(rejection.message))?;
+        kept.map_err(|rejection| IssueFailure::from(rejection.message))?;
         let now = wall_clock();
         let is_due_again = self.one_offs.replica.read(|state| {
             state.certificates().authority.as_ref() == Some(authority)
@@ -248,7 +253,7 @@ impl CertificateKeeper {
         if is_due_again {
             let pause = Span(until.since(from).0 / 8);
             let longest = Span::seconds(60 * PAUSES[PAUSES.len() - 1]);
-            return Err(Refused {
+            return Err(IssueFailure {
                 why: format!(
                     "its new certificate expires at {until}, but this machine's clock says {now}: check the clock"
                 ),
@@ -258,7 +263,7 @@ impl CertificateKeeper {
         Ok(())
     }
 
-    fn sign(&self, authority: &OwnAuthority, name: &str) -> Result<Read, Refused> {
+    fn sign(&self, authority: &OwnAuthority, name: &str) -> Result<Read, IssueFailure> {
         let key = self.one_offs.sealer.open(KEY, &authority.key.0);
         let key = key.map_err(|error| error.to_string())?;
         let names = self.own_names(name);
@@ -266,7 +271,7 @@ impl CertificateKeeper {
         signed.map_err(|error| error.to_string().into())
     }
 
-    async fn ask(&self, acme: &Acme, name: &str) -> Result<Read, Refused> {
+    async fn ask(&self, acme: &Acme, name: &str) -> Result<Read, IssueFailure> {
         let account = acme.account.as_ref();
         let account =
             account.ok_or_else(|| "the cluster has no account at the authority".to_owned())?;
@@ -274,7 +279,7 @@ impl CertificateKeeper {
         let credentials = Secret::new(opened.map_err(|error| error.to_string())?);
         let dns = dns_program(&self.one_offs.programs);
         let signed = acme::obtain(acme, &credentials, name, &dns).await;
-        signed.map_err(|error| Refused {
+        signed.map_err(|error| IssueFailure {
             why: error_chain(&error),
             reason: match &error {
                 error if error.is_limit() => Reason::Limit,

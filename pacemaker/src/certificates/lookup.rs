@@ -15,7 +15,7 @@ const ANSWER_MAX_BYTES: usize = 1_000;
 
 /// Where a hostname leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Leads {
+pub(crate) enum Resolution {
     /// To a router of this cluster, which reports this thumbprint.
     Here(Option<String>),
     /// It has no address.
@@ -31,7 +31,7 @@ pub(crate) enum Leads {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LookupResult {
     pub(crate) addresses: Vec<IpAddr>,
-    pub(crate) leads: Leads,
+    pub(crate) leads: Resolution,
 }
 
 /// Looks a hostname up, and asks what answers there. For a wildcard, it tries one of the names that it covers.
@@ -46,8 +46,10 @@ pub(crate) async fn look(name: &str, port: u16, cluster: &str) -> LookupResult {
         Ok(Err(_)) | Err(_) => BTreeSet::new(),
     };
     let leads = match addresses.is_empty() {
-        true => Leads::Unknown,
-        false => ask(host, port, cluster).await.unwrap_or(Leads::Unreachable),
+        true => Resolution::Unknown,
+        false => ask(host, port, cluster)
+            .await
+            .unwrap_or(Resolution::Unreachable),
     };
     LookupResult {
         addresses: addresses.into_iter().collect(),
@@ -55,7 +57,7 @@ pub(crate) async fn look(name: &str, port: u16, cluster: &str) -> LookupResult {
     }
 }
 
-async fn ask(host: &str, port: u16, cluster: &str) -> io::Result<Leads> {
+async fn ask(host: &str, port: u16, cluster: &str) -> io::Result<Resolution> {
     // Like a client from outside, this uses no proxy of ours. A router answers the request itself.
     let client = reqwest::Client::builder()
         .no_proxy()
@@ -74,8 +76,8 @@ async fn ask(host: &str, port: u16, cluster: &str) -> io::Result<Leads> {
     let text = String::from_utf8_lossy(&text);
     let mut words = text.split_whitespace();
     Ok(match words.next() {
-        Some(word) if word == cluster => Leads::Here(words.next().map(str::to_owned)),
-        Some(_) | None => Leads::Elsewhere,
+        Some(word) if word == cluster => Resolution::Here(words.next().map(str::to_owned)),
+        Some(_) | None => Resolution::Elsewhere,
     })
 }
 
@@ -88,14 +90,14 @@ impl LookupResult {
             in_words(routers)
         );
         match &self.leads {
-            Leads::Here(_) => None,
-            Leads::Unknown => Some(format!(
+            Resolution::Here(_) => None,
+            Resolution::Unknown => Some(format!(
                 "`{name}` does not exist in the DNS: it needs {record}"
             )),
-            Leads::Elsewhere => Some(format!(
+            Resolution::Elsewhere => Some(format!(
                 "`{name}` leads to {addresses}, where no router of this cluster answers on port {port}: it needs {record}"
             )),
-            Leads::Unreachable => Some(format!(
+            Resolution::Unreachable => Some(format!(
                 "`{name}` leads to {addresses}, where nothing answers on port {port}: open this port, and forward it to a router's"
             )),
         }

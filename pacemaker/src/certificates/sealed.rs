@@ -6,7 +6,7 @@ use pacemaker_core::State;
 
 use super::pem::Read;
 use crate::sealing::{OpenError, Sealer};
-use pacemaker_core::records::certificates::{Authority, Customer, KnownCertificate, Origin};
+use pacemaker_core::records::certificates::{Authority, ExternalAccount, KnownCertificate, Origin};
 use pacemaker_core::records::settings::Sealed;
 
 /// The name under which keys of certificates are sealed.
@@ -41,7 +41,10 @@ pub(crate) fn seal_customer_key(sealer: &Sealer, key: &Secret) -> Sealed {
 }
 
 /// Opens the key with which the authority identifies its customer.
-pub(super) fn open_customer_key(sealer: &Sealer, customer: &Customer) -> Result<Secret, OpenError> {
+pub(super) fn open_customer_key(
+    sealer: &Sealer,
+    customer: &ExternalAccount,
+) -> Result<Secret, OpenError> {
     sealer.open(CUSTOMER, &customer.key.0).map(Secret::new)
 }
 

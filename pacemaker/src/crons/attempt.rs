@@ -19,9 +19,9 @@ use tokio::sync::oneshot;
 
 use crate::blobs::{CronLogs, LogWriter};
 use crate::crash_point::{Crash, CrashPoint};
-use crate::crons::choice::{Choice, Taken};
-use crate::crons::exchange::{self, Answered, BODY_READ_BYTES, BodyEnd};
-use crate::crons::redirect::{self, Asked, Next};
+use crate::crons::choice::{CallGuard, Choice};
+use crate::crons::exchange::{self, BODY_READ_BYTES, BodyEnd, CompleteResponse};
+use crate::crons::redirect::{self, NextRequest, PreviousRequest};
 use crate::crons::request::{self, Origin};
 use crate::crons::send_by::SendBy;
 use crate::one_off::OneOffs;
@@ -69,13 +69,13 @@ impl fmt::Debug for Attempt {
 /// Stops an attempt; dropped once the connection is closed.
 #[derive(Debug)]
 pub(super) struct Stop {
-    pub(super) why: Stopped,
+    pub(super) why: Interruption,
     pub(super) closed: oneshot::Sender<()>,
 }
 
 /// Why an attempt was stopped from outside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stopped {
+pub(super) enum Interruption {
     /// A newer run replaced it.
     Replaced,
     /// It is considered lost, and the run continues with the next attempt, perhaps elsewhere.
@@ -84,7 +84,7 @@ pub(super) enum Stopped {
     Shutdown,
 }
 
-impl Stopped {
+impl Interruption {
     /// One sentence for people, without a full stop.
     pub(super) fn words(self) -> &'static str {
         match self {
@@ -99,7 +99,7 @@ impl Stopped {
 
 /// The result of an attempt.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Ended {
+pub(super) struct AttemptResult {
     pub(super) result: CronResult,
     /// One sentence for people, without a full stop.
     pub(super) words: String,
@@ -108,12 +108,12 @@ pub(super) struct Ended {
     /// The status of the last answer.
     pub(super) status: Option<u16>,
     /// Set if the attempt was stopped from outside.
-    pub(super) stopped: Option<Stopped>,
+    pub(super) stopped: Option<Interruption>,
 }
 
 /// What is known about a running attempt.
 #[derive(Debug)]
-pub(super) struct Seen {
+pub(super) struct AttemptProgress {
     instance: Option<InstanceId>,
     status: Option<u16>,
     pub(super) log: LogWriter,
@@ -124,7 +124,11 @@ pub(super) type Said = (CronResult, String);
 
 impl Caller {
     /// Runs the attempt until it ends, its timeout expires, or `stop` arrives.
-    pub(super) async fn make(&self, attempt: Attempt, stop: oneshot::Receiver<Stop>) -> Ended {
+    pub(super) async fn make(
+        &self,
+        attempt: Attempt,
+        stop: oneshot::Receiver<Stop>,
+    ) -> AttemptResult {
         let CronCall {
             run,
             attempt: number,
@@ -132,7 +136,7 @@ impl Caller {
             ..
         } = attempt.call;
         let is_command = attempt.call.command.is_some();
-        let mut seen = Seen {
+        let mut seen = AttemptProgress {
             instance: None,
             status: None,
             log: self.logs.begin(run).await,
@@ -171,7 +175,7 @@ impl Caller {
         let line = format!("\n[attempt {number} of run {run}: {words}]");
         seen.log.line(line.as_bytes()).await;
         seen.log.finish().await;
-        Ended {
+        AttemptResult {
             result,
             words,
             instance: seen.instance,
@@ -180,7 +184,7 @@ impl Caller {
         }
     }
 
-    async fn perform(&self, attempt: Attempt, seen: &mut Seen) -> Said {
+    async fn perform(&self, attempt: Attempt, seen: &mut AttemptProgress) -> Said {
         let Attempt {
             call,
             targets,
@@ -231,7 +235,7 @@ impl Caller {
             self.crash.at(CrashPoint::AfterCronAnswer);
             seen.status = Some(answered.status.as_u16());
             let address = target.address.to_string();
-            let asked = Asked {
+            let asked = PreviousRequest {
                 method: &next.method,
                 uri: &next.uri,
                 host: &origin.host,
@@ -255,8 +259,8 @@ impl Caller {
         run: RunId,
         targets: &[CronTarget],
         send_by: SendBy,
-        seen: &mut Seen,
-    ) -> Result<(CronTarget, Taken, TcpStream), Said> {
+        seen: &mut AttemptProgress,
+    ) -> Result<(CronTarget, CallGuard, TcpStream), Said> {
         let mut tried = Vec::new();
         let mut refusals = String::new();
         while let Some((target, taken)) = self.choice.take(run, targets, &tried) {
@@ -292,7 +296,7 @@ impl Caller {
     }
 }
 
-fn prepare(call: &CronCall) -> (Origin, Next) {
+fn prepare(call: &CronCall) -> (Origin, NextRequest) {
     let origin = Origin {
         run: call.run,
         attempt: call.attempt,
@@ -301,7 +305,7 @@ fn prepare(call: &CronCall) -> (Origin, Next) {
         credentials: call.credentials.clone(),
         key: call.key.clone(),
     };
-    let next = Next {
+    let next = NextRequest {
         method: method_of(call.method),
         uri: call.uri.clone(),
     };
@@ -319,7 +323,7 @@ fn method_of(method: CronMethod) -> Method {
     }
 }
 
-fn judge(answered: &Answered) -> Said {
+fn judge(answered: &CompleteResponse) -> Said {
     let status = answered.status;
     match (&answered.body, status.is_success()) {
         (BodyEnd::BrokenOff(length), _) => (

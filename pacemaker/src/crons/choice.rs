@@ -12,7 +12,7 @@ pub(super) struct Choice(Arc<Mutex<BTreeMap<InstanceId, u32>>>);
 
 /// A current call; it ends when this is dropped.
 #[derive(Debug)]
-pub(super) struct Taken {
+pub(super) struct CallGuard {
     choice: Choice,
     instance: InstanceId,
 }
@@ -24,7 +24,7 @@ impl Choice {
         run: RunId,
         targets: &[CronTarget],
         tried: &[InstanceId],
-    ) -> Option<(CronTarget, Taken)> {
+    ) -> Option<(CronTarget, CallGuard)> {
         let mut calls = self.calls();
         let turn = usize::try_from(run.0).unwrap_or_default() % targets.len().max(1);
         let (later, first) = targets.split_at(turn);
@@ -34,7 +34,7 @@ impl Choice {
             .filter(|target| !tried.contains(&target.instance))
             .min_by_key(|target| calls.get(&target.instance).copied().unwrap_or_default())?;
         *calls.entry(target.instance).or_default() += 1;
-        let taken = Taken {
+        let taken = CallGuard {
             choice: self.clone(),
             instance: target.instance,
         };
@@ -46,7 +46,7 @@ impl Choice {
     }
 }
 
-impl Drop for Taken {
+impl Drop for CallGuard {
     fn drop(&mut self) {
         let mut calls = self.choice.calls();
         if let Some(count) = calls.get_mut(&self.instance) {
@@ -74,7 +74,7 @@ mod tests {
             let tried: Vec<InstanceId> = tried.iter().copied().map(InstanceId).collect();
             choice.take(RunId(run), &targets, &tried)
         };
-        let number = |taken: Option<(CronTarget, Taken)>| taken.map(|taken| taken.0.instance.0);
+        let number = |taken: Option<(CronTarget, CallGuard)>| taken.map(|taken| taken.0.instance.0);
 
         let first = take(3, &[]);
         assert_eq!(number(take(3, &[])), Some(2), "1 is busy");

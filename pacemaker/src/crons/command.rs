@@ -21,25 +21,25 @@ use tokio_util::sync::CancellationToken;
 
 use crate::blobs::{BODY_KEPT_BYTES, LogWriter};
 use crate::crash_point::CrashPoint;
-use crate::crons::attempt::{Attempt, CONNECT_PATIENCE, Caller, NOT_SENT, Said, Seen};
+use crate::crons::attempt::{Attempt, AttemptProgress, CONNECT_PATIENCE, Caller, NOT_SENT, Said};
 use crate::crons::send_by::SendBy;
 use crate::one_off::{NotRun, beginning};
 use pacemaker_core::records::crons::CronResult;
 
 /// Decides whether a command may start. This is decided once, and only when a heart is waiting for it.
-struct Leave {
+struct StartPermission {
     send_by: SendBy,
     may_send: Mutex<Option<Box<dyn FnOnce() -> bool + Send>>>,
     given: OnceLock<bool>,
 }
 
-impl fmt::Debug for Leave {
+impl fmt::Debug for StartPermission {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Leave").field(&self.given).finish()
+        f.debug_tuple("StartPermission").field(&self.given).finish()
     }
 }
 
-impl Leave {
+impl StartPermission {
     fn ask(&self) -> bool {
         *self.given.get_or_init(|| {
             let mut asking = self.may_send.lock().unwrap_or_else(PoisonError::into_inner);
@@ -55,7 +55,7 @@ impl Caller {
         &self,
         command: &str,
         attempt: Attempt,
-        seen: &mut Seen,
+        seen: &mut AttemptProgress,
     ) -> Said {
         let words = match launch::arguments(command, None) {
             Ok(words) => words,
@@ -67,7 +67,7 @@ impl Caller {
             may_send,
             ..
         } = attempt;
-        let leave = Arc::new(Leave {
+        let leave = Arc::new(StartPermission {
             send_by,
             may_send: Mutex::new(Some(may_send)),
             given: OnceLock::new(),
@@ -126,7 +126,7 @@ impl Caller {
         &self,
         node: NodeId,
         run: &HeartRun,
-        (leave, over): (&Arc<Leave>, &CancellationToken),
+        (leave, over): (&Arc<StartPermission>, &CancellationToken),
     ) -> Result<Response, NotRun> {
         let crash = self.crash;
         let leave = Arc::clone(leave);

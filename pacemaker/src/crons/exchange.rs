@@ -27,7 +27,7 @@ pub(super) const BODY_READ_BYTES: u64 = 64 * 1024 * 1024;
 
 /// An answer whose body has been read.
 #[derive(Debug)]
-pub(super) struct Answered {
+pub(super) struct CompleteResponse {
     pub(super) status: StatusCode,
     pub(super) headers: HeaderMap,
     pub(super) body: BodyEnd,
@@ -67,7 +67,7 @@ pub(super) async fn exchange(
     stream: TcpStream,
     request: Request<Empty<Bytes>>,
     log: &mut LogWriter,
-) -> Result<Answered, ExchangeError> {
+) -> Result<CompleteResponse, ExchangeError> {
     let asked = format!("> {} {}", request.method(), request.uri());
     let (mut sender, connection) = http1::Builder::new()
         .max_buf_size(HEAD_MAX_BYTES)
@@ -90,7 +90,7 @@ pub(super) async fn exchange(
         log_head(&response, log).await;
         let (head, body) = response.into_parts();
         let body = read(body, log).await;
-        Ok(Answered {
+        Ok(CompleteResponse {
             status: head.status,
             headers: head.headers,
             body,

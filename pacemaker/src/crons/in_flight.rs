@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
-use crate::crons::attempt::{Attempt, Caller, Ended, Stop, Stopped};
+use crate::crons::attempt::{Attempt, AttemptResult, Caller, Interruption, Stop};
 use crate::crons::reports::{Reporter, Telling};
 use crate::metrics::{CronLabel, Metrics};
 use crate::replica::Replica;
@@ -39,21 +39,21 @@ pub(super) struct InFlight {
     metrics: Metrics,
     reporter: Reporter,
     tasks: JoinSet<()>,
-    runs: BTreeMap<RunId, Flight>,
+    runs: BTreeMap<RunId, RunningAttempt>,
     max: u64,
 }
 
 #[derive(Debug)]
-struct Flight {
+struct RunningAttempt {
     attempt: u32,
     task: AbortHandle,
     /// None once the attempt was told to stop.
     stop: Option<oneshot::Sender<Stop>>,
 }
 
-impl Flight {
+impl RunningAttempt {
     /// Stops the attempt. The returned receiver resolves once its connection is closed.
-    fn stop(&mut self, why: Stopped) -> Option<oneshot::Receiver<()>> {
+    fn stop(&mut self, why: Interruption) -> Option<oneshot::Receiver<()>> {
         let (closed, is_closed) = oneshot::channel();
         // If the attempt is just ending anyway, it drops the request.
         self.stop.take()?.send(Stop { why, closed }).ok();
@@ -109,7 +109,7 @@ impl InFlight {
         work: impl Future<Output = ()> + Send + 'static,
     ) {
         let task = self.tasks.spawn(work);
-        let flight = Flight {
+        let flight = RunningAttempt {
             attempt,
             task,
             stop,
@@ -202,7 +202,7 @@ impl InFlight {
             "dropping the requests of crons that did not end in time"
         );
         for flight in self.runs.values_mut() {
-            flight.stop(Stopped::Shutdown);
+            flight.stop(Interruption::Shutdown);
         }
         if !self.all_ended().await {
             tracing::warn!("could not report the results of cron runs in time");
@@ -221,19 +221,19 @@ impl InFlight {
 }
 
 /// Why a current attempt must be dropped, according to the state of its run.
-fn why_ended(run: Option<&CronRun>, attempt: u32, me: NodeId) -> Option<Stopped> {
+fn why_ended(run: Option<&CronRun>, attempt: u32, me: NodeId) -> Option<Interruption> {
     let run = run.filter(|run| run.attempts == attempt && run.runner == Some(me));
     match run.map(|run| run.phase) {
-        None => Some(Stopped::Superseded),
-        Some(RunPhase::Replaced) => Some(Stopped::Replaced),
+        None => Some(Interruption::Superseded),
+        Some(RunPhase::Replaced) => Some(Interruption::Replaced),
         Some(_) => None,
     }
 }
 
 /// The name of a result in the metrics.
-fn label_of(ended: &Ended) -> CronLabel {
+fn label_of(ended: &AttemptResult) -> CronLabel {
     let outcome = match (ended.stopped, ended.result) {
-        (Some(Stopped::Replaced), _) => "replaced",
+        (Some(Interruption::Replaced), _) => "replaced",
         (_, CronResult::Succeeded) => "succeeded",
         (_, CronResult::Failed) => "failed",
         (_, CronResult::TimedOut) => "timed_out",
@@ -256,7 +256,10 @@ async fn perform(
     let label = label_of(&ended);
     let outcome = label.outcome;
     metrics.cron_runs.get_or_create(&label).inc();
-    if matches!(ended.stopped, Some(Stopped::Replaced | Stopped::Superseded)) {
+    if matches!(
+        ended.stopped,
+        Some(Interruption::Replaced | Interruption::Superseded)
+    ) {
         return None;
     }
     // Successes interest the owners of the application, not the administrators of the cluster.

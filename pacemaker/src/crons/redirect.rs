@@ -14,7 +14,7 @@ const EXCERPT_CHARACTERS: usize = 120;
 
 /// The next request of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Next {
+pub(super) struct NextRequest {
     pub(super) method: Method,
     /// Path and query.
     pub(super) uri: String,
@@ -22,7 +22,7 @@ pub(super) struct Next {
 
 /// The request that was answered.
 #[derive(Clone, Debug)]
-pub(super) struct Asked<'a> {
+pub(super) struct PreviousRequest<'a> {
     pub(super) method: &'a Method,
     /// Path and query.
     pub(super) uri: &'a str,
@@ -37,10 +37,10 @@ pub(super) struct Asked<'a> {
 /// # Errors
 /// Says in words why a redirect is not followed.
 pub(super) fn next(
-    asked: &Asked<'_>,
+    asked: &PreviousRequest<'_>,
     status: StatusCode,
     headers: &HeaderMap,
-) -> Result<Option<Next>, String> {
+) -> Result<Option<NextRequest>, String> {
     let method = match status {
         StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT => asked.method.clone(),
         StatusCode::SEE_OTHER if asked.method != Method::HEAD => Method::GET,
@@ -65,11 +65,11 @@ pub(super) fn next(
         let excerpt: String = location.chars().take(EXCERPT_CHARACTERS).collect();
         format!("it redirects to {excerpt:?}, which is not on the same instance: not followed")
     })?;
-    Ok(Some(Next { method, uri }))
+    Ok(Some(NextRequest { method, uri }))
 }
 
 /// The path and query of the target, if it is on the same instance.
-fn same_instance(asked: &Asked<'_>, location: &str) -> Option<String> {
+fn same_instance(asked: &PreviousRequest<'_>, location: &str) -> Option<String> {
     let base = Url::parse(&format!("http://{}{}", asked.host, asked.uri)).ok()?;
     let address = Url::parse(&format!("http://{}/", asked.address)).ok()?;
     let target = base.join(location).ok()?;
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     fn follow(method: &Method, status: u16, location: &str) -> Followed {
-        let asked = Asked {
+        let asked = PreviousRequest {
             method,
             uri: "/tasks/clean?now=1",
             host: "hello.example.com",
@@ -107,7 +107,7 @@ mod tests {
         Followed(next(&asked, status, &headers))
     }
 
-    struct Followed(Result<Option<Next>, String>);
+    struct Followed(Result<Option<NextRequest>, String>);
 
     #[test]
     fn redirects_onto_the_same_instance_are_followed() {

@@ -88,7 +88,7 @@ fn attempt(decided: Timestamp, target: SocketAddr) -> Attempt {
     }
 }
 
-async fn made(attempt: Attempt) -> attempt::Ended {
+async fn made(attempt: Attempt) -> attempt::AttemptResult {
     let directory = tempfile::tempdir().unwrap();
     let (_stop, stopped) = oneshot::channel();
     caller(directory.path()).make(attempt, stopped).await
@@ -135,7 +135,7 @@ async fn attempt_that_is_stopped_closes_its_connection_first_and_keeps_its_log()
     }
 
     let (closed, is_closed) = oneshot::channel();
-    let why = attempt::Stopped::Replaced;
+    let why = attempt::Interruption::Replaced;
     stop.send(attempt::Stop { why, closed }).unwrap();
     is_closed.await.unwrap_err();
 

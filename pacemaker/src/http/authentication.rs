@@ -7,7 +7,7 @@
 mod attempts;
 mod caller;
 mod guesses;
-mod place;
+mod resource;
 mod revocation;
 mod user;
 
@@ -38,8 +38,8 @@ use pacemaker_core::records::people::Scope;
 pub(crate) use self::attempts::Attempts;
 pub(crate) use self::caller::{Caller, removed};
 pub(crate) use self::guesses::Guesses;
-use self::place::Named;
-pub(crate) use self::user::{User, Uses};
+use self::resource::Resource;
+pub(crate) use self::user::{TokenUses, User};
 
 /// How long a request may take if its endpoint does not wait on purpose.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(10);
@@ -57,7 +57,7 @@ pub(crate) struct Gate {
 /// Passes a request on to its endpoint, or refuses it.
 pub(crate) async fn pass(State(gate): State<Gate>, mut request: Request, next: Next) -> Response {
     let method = method_name(request.method());
-    let asked = Asked::of(&request);
+    let asked = RequestParts::of(&request);
     let asked_from = asked.address;
     let response = match gate.check(asked).await {
         Err(failure) if gate.is_for_git() => failure.for_git(),
@@ -114,7 +114,7 @@ impl Gate {
         }
     }
 
-    async fn check(&self, asked: Asked) -> Result<Caller, Failure> {
+    async fn check(&self, asked: RequestParts) -> Result<Caller, Failure> {
         let identity = asked.identity.as_ref();
         match self.access {
             Access::Public => return Ok(Caller::Nobody),
@@ -225,12 +225,14 @@ impl Gate {
         let rights = &user.holder.rights;
         let judge = || {
             self.api.replica.read(|state| {
-                let place = match place::named(state, self.route, path) {
-                    Named::Nothing => Scope::Cluster,
-                    Named::Place(place) if state.allows(rights, UserRole::Viewer, place) => place,
+                let place = match resource::named(state, self.route, path) {
+                    Resource::Nothing => Scope::Cluster,
+                    Resource::Place(place) if state.allows(rights, UserRole::Viewer, place) => {
+                        place
+                    }
                     // The endpoint says what does not exist.
-                    Named::Unknown if rights.see_everything() => Scope::Cluster,
-                    Named::Place(_) | Named::Unknown => return Err(user::not_seen()),
+                    Resource::Unknown if rights.see_everything() => Scope::Cluster,
+                    Resource::Place(_) | Resource::Unknown => return Err(user::not_seen()),
                 };
                 if state.allows(rights, role, place) {
                     return Ok(());
@@ -326,7 +328,7 @@ impl Gate {
 pub(crate) struct Sender(pub(crate) Option<IpAddr>);
 
 /// The parts of a request that the gate checks.
-struct Asked {
+struct RequestParts {
     identity: Option<PeerIdentity>,
     token: Option<HeaderValue>,
     address: Option<IpAddr>,
@@ -334,7 +336,7 @@ struct Asked {
     path: String,
 }
 
-impl Asked {
+impl RequestParts {
     fn of(request: &Request) -> Self {
         let address = request.extensions().get::<ConnectInfo<SocketAddr>>();
         Self {

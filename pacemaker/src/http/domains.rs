@@ -9,7 +9,7 @@ use common::api::domains::{
 use common::id::{ApplicationId, HostPattern};
 use pacemaker_core::command::{AddDomain, Command, RemoveDomain};
 
-use crate::certificates::lookup::{Leads, look};
+use crate::certificates::lookup::{Resolution, look};
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
@@ -93,7 +93,7 @@ async fn check(
     let listens = api.routers.http;
     if missing.is_some() && listens != port {
         let at_router = look(name, listens, &cluster).await;
-        if matches!(at_router.leads, Leads::Here(_)) {
+        if matches!(at_router.leads, Resolution::Here(_)) {
             missing = Some(format!(
                 "`{name}` leads to a router that listens on port {listens}, but browsers use port {port}: set `router_port: {port}` in paasmaker.yml, or put a proxy in front"
             ));

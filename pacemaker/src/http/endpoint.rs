@@ -23,7 +23,7 @@ use crate::http::extract::{Json, Key, Path, Query};
 /// An endpoint and its handler.
 #[derive(Debug)]
 pub(crate) struct Route {
-    pub(crate) declared: Declared,
+    pub(crate) declared: EndpointDeclaration,
     pub(crate) handler: MethodRouter<Arc<Api>>,
 }
 
@@ -37,7 +37,7 @@ impl Route {
 
 /// The declaration of an endpoint, with its types as schemas.
 #[derive(Debug)]
-pub(crate) struct Declared {
+pub(crate) struct EndpointDeclaration {
     pub(crate) method: &'static str,
     pub(crate) path: &'static str,
     pub(crate) summary: &'static str,
@@ -81,39 +81,41 @@ pub(crate) enum Shape {
 }
 
 /// A body whose format is known.
-pub(crate) trait Shaped {
+pub(crate) trait BodyFormat {
     const SHAPE: Shape;
     /// True if 204 says that there is nothing newer.
     const MAY_LACK: bool = false;
 }
 
-impl Shaped for () {
+impl BodyFormat for () {
     const SHAPE: Shape = Shape::Nothing;
 }
 
-impl<T: JsonSchema> Shaped for api::Json<T> {
+impl<T: JsonSchema> BodyFormat for api::Json<T> {
     const SHAPE: Shape = Shape::Json(SchemaGenerator::subschema_for::<T>);
 }
 
-impl<T: JsonSchema> Shaped for Watch<T> {
+impl<T: JsonSchema> BodyFormat for Watch<T> {
     const SHAPE: Shape = Shape::Json(SchemaGenerator::subschema_for::<T>);
     const MAY_LACK: bool = true;
 }
 
-impl Shaped for AnyJson {
+impl BodyFormat for AnyJson {
     const SHAPE: Shape = Shape::AnyJson;
 }
 
-impl Shaped for Text {
+impl BodyFormat for Text {
     const SHAPE: Shape = Shape::Text;
 }
 
-impl Shaped for Octets {
+impl BodyFormat for Octets {
     const SHAPE: Shape = Shape::Octets;
 }
 
-impl Declared {
-    fn of<P, Q: JsonSchema, B: Shaped, A: Shaped>(endpoint: &'static Endpoint<P, Q, B, A>) -> Self {
+impl EndpointDeclaration {
+    fn of<P, Q: JsonSchema, B: BodyFormat, A: BodyFormat>(
+        endpoint: &'static Endpoint<P, Q, B, A>,
+    ) -> Self {
         let mut replies = vec![Reply {
             status: endpoint.status,
             body: A::SHAPE,
@@ -177,17 +179,17 @@ pub(crate) struct Call<P = (), Q = api::NoQuery, B = ()> {
 }
 
 /// A body that a typed handler can read.
-pub(crate) trait Takes: Form<Value: Send> {
+pub(crate) trait FromBody: Form<Value: Send> {
     fn read(request: Request) -> impl Future<Output = ApiResult<Self::Value>> + Send;
 }
 
-impl Takes for () {
+impl FromBody for () {
     async fn read(_: Request) -> ApiResult<()> {
         Ok(())
     }
 }
 
-impl<T: DeserializeOwned + Send> Takes for api::Json<T> {
+impl<T: DeserializeOwned + Send> FromBody for api::Json<T> {
     async fn read(request: Request) -> ApiResult<T> {
         Json::from_request(request, &())
             .await
@@ -196,17 +198,17 @@ impl<T: DeserializeOwned + Send> Takes for api::Json<T> {
 }
 
 /// An answer that a typed handler can write.
-pub(crate) trait Gives: Form {
+pub(crate) trait IntoBody: Form {
     fn write(value: Self::Value) -> Response;
 }
 
-impl Gives for () {
+impl IntoBody for () {
     fn write((): ()) -> Response {
         ().into_response()
     }
 }
 
-impl<T: Serialize> Gives for api::Json<T> {
+impl<T: Serialize> IntoBody for api::Json<T> {
     fn write(value: T) -> Response {
         axum::Json(value).into_response()
     }
@@ -217,8 +219,8 @@ pub(crate) fn typed<P, Q, B, A, H, F>(endpoint: &'static Endpoint<P, Q, B, A>, h
 where
     P: DeserializeOwned + Send + 'static,
     Q: DeserializeOwned + JsonSchema + Send + 'static,
-    B: Takes + Shaped + 'static,
-    A: Gives + Shaped + 'static,
+    B: FromBody + BodyFormat + 'static,
+    A: IntoBody + BodyFormat + 'static,
     H: Fn(Arc<Api>, Call<P, Q, B::Value>) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = ApiResult<A::Value>> + Send + 'static,
 {
@@ -243,7 +245,7 @@ async fn read<P, Q, B>(request: Request, takes_key: bool) -> ApiResult<Call<P, Q
 where
     P: DeserializeOwned + Send,
     Q: DeserializeOwned,
-    B: Takes,
+    B: FromBody,
 {
     let (mut parts, body) = request.into_parts();
     let Path(path) = Path::from_request_parts(&mut parts, &()).await?;
@@ -270,12 +272,12 @@ where
 }
 
 /// Creates a route whose handler reads the request and writes the answer itself.
-pub(crate) fn raw<P, Q: JsonSchema, B: Shaped, A: Shaped>(
+pub(crate) fn raw<P, Q: JsonSchema, B: BodyFormat, A: BodyFormat>(
     endpoint: &'static Endpoint<P, Q, B, A>,
     handler: MethodRouter<Arc<Api>>,
 ) -> Route {
     Route {
-        declared: Declared::of(endpoint),
+        declared: EndpointDeclaration::of(endpoint),
         handler,
     }
 }

@@ -19,14 +19,18 @@ const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Makes the answers of one endpoint up to date.
 #[derive(Clone, Debug)]
-pub(super) struct Fresh {
+pub(super) struct ReadBarrier {
     pub(super) api: Arc<Api>,
     /// True if `after` says what the client has, and the answer waits for something newer.
     pub(super) is_watch: bool,
 }
 
 /// Waits until everything that was acknowledged anywhere has been applied here, and passes the request on.
-pub(super) async fn pass(State(fresh): State<Fresh>, request: Request, next: Next) -> Response {
+pub(super) async fn pass(
+    State(fresh): State<ReadBarrier>,
+    request: Request,
+    next: Next,
+) -> Response {
     // A watching client says what it has, and never gets anything older.
     let has_some = request.uri().query().is_some_and(says_what_it_has);
     let is_open_page = request.extensions().get::<AsKnownHere>().is_some();

@@ -7,7 +7,7 @@ use axum::response::Response;
 use axum::routing::get;
 use common::api::certificates::{
     ADD, AuthorityRequest, CertificateView, CertificatesView, LIST, NewAuthority, NewCertificate,
-    NewCustomer, OF_ROUTERS, REMOVE, SET_AUTHORITY,
+    NewExternalAccount, OF_ROUTERS, REMOVE, SET_AUTHORITY,
 };
 use common::api::{NoQuery, WatchQuery};
 use common::certificate::Certificates;
@@ -27,7 +27,7 @@ use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Query;
 use crate::http::watch::watch;
-use pacemaker_core::records::certificates::{Acme, Authority, Customer, OwnAuthority};
+use pacemaker_core::records::certificates::{Acme, Authority, ExternalAccount, OwnAuthority};
 
 /// The port on which authorities check hostnames.
 const HTTP_PORT: u16 = 80;
@@ -146,12 +146,12 @@ async fn set_authority(api: Arc<Api>, call: Call<(), NoQuery, AuthorityRequest>)
     Ok(())
 }
 
-fn sealed(api: &Api, customer: NewCustomer) -> ApiResult<Customer> {
+fn sealed(api: &Api, customer: NewExternalAccount) -> ApiResult<ExternalAccount> {
     if read_customer_key(customer.key.reveal()).is_none() {
         let why = "The key is not valid base64url: copy it exactly as the authority shows it.";
         return Err(Failure::bad_request("authority_invalid", why));
     }
-    Ok(Customer {
+    Ok(ExternalAccount {
         key_id: customer.key_id,
         key: seal_customer_key(&api.one_offs.sealer, &customer.key),
     })

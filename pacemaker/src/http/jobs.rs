@@ -19,7 +19,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use pacemaker_core::command::{AbortJob, Command};
 use tokio::time::Instant;
 
-use crate::blobs::{AppendError, Chunk, Forwarded, ShareError};
+use crate::blobs::{AppendError, Chunk, ForwardOutcome, ShareError};
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
@@ -277,7 +277,7 @@ fn taken(next: u64) -> Response {
 }
 
 /// Returns the leader's answer as this pacemaker's own.
-fn passed_on(told: Forwarded) -> Response {
+fn passed_on(told: ForwardOutcome) -> Response {
     let mut response = (told.status, told.body).into_response();
     for name in [CONTENT_TYPE, HeaderName::from_static(LOG_OFFSET)] {
         if let Some(value) = told.headers.get(&name) {

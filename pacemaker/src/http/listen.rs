@@ -34,9 +34,9 @@ impl Listener for Listening {
 
 /// The identity that a connection's client has shown.
 #[derive(Clone, Debug)]
-struct Shown(Option<PeerIdentity>);
+struct ClientIdentity(Option<PeerIdentity>);
 
-impl Connected<IncomingStream<'_, Listening>> for Shown {
+impl Connected<IncomingStream<'_, Listening>> for ClientIdentity {
     fn connect_info(stream: IncomingStream<'_, Listening>) -> Self {
         Self(stream.remote_addr().identity.clone())
     }
@@ -53,7 +53,7 @@ pub(crate) async fn serve(
     let listener = Listening(TlsListener::new(listener, tls));
     axum::serve(
         listener,
-        router.into_make_service_with_connect_info::<Shown>(),
+        router.into_make_service_with_connect_info::<ClientIdentity>(),
     )
     .with_graceful_shutdown(shutdown.cancelled_owned())
     .await
@@ -61,11 +61,11 @@ pub(crate) async fn serve(
 
 async fn identify(request: Request, next: Next) -> Response {
     let (mut parts, body) = request.into_parts();
-    match ConnectInfo::<Shown>::from_request_parts(&mut parts, &()).await {
-        Ok(ConnectInfo(Shown(Some(identity)))) => {
+    match ConnectInfo::<ClientIdentity>::from_request_parts(&mut parts, &()).await {
+        Ok(ConnectInfo(ClientIdentity(Some(identity)))) => {
             parts.extensions.insert(identity);
         }
-        Ok(ConnectInfo(Shown(None))) => {}
+        Ok(ConnectInfo(ClientIdentity(None))) => {}
         Err(rejection) => return rejection.into_response(),
     }
     next.run(Request::from_parts(parts, body)).await

@@ -10,7 +10,7 @@ use axum::body::Body;
 use axum::extract::{RawQuery, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
-use common::api::nodes::{ASSIGNMENT, DOOR, LIST, REGISTER};
+use common::api::nodes::{API_PROXY_KEY, ASSIGNMENT, LIST, REGISTER};
 use common::api::{
     LOG_END, LOG_OFFSET, NoQuery, NodeEntry, NodeRegistered, WATCH_SECONDS, WatchQuery, instances,
 };
@@ -39,7 +39,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
     all.extend([
         typed(&LIST, list),
         typed(&REGISTER, register),
-        typed(&DOOR, visitor::tell_key),
+        typed(&API_PROXY_KEY, visitor::tell_key),
         raw(&ASSIGNMENT, get(assignment)),
         raw(&instances::LOG, get(instance_log)),
     ]);

@@ -15,7 +15,7 @@ use schemars::generate::SchemaSettings;
 use schemars::transform::RecursiveTransform;
 use serde_json::{Map, Value, json};
 
-use crate::http::endpoint::{Declared, Reply, Route, Shape};
+use crate::http::endpoint::{EndpointDeclaration, Reply, Route, Shape};
 use crate::http::openapi::parameters::{parameters, spelled, told};
 use crate::http::table::endpoints;
 
@@ -74,7 +74,7 @@ fn build() -> Value {
     })
 }
 
-fn operation(endpoint: &Declared, generator: &mut SchemaGenerator) -> Value {
+fn operation(endpoint: &EndpointDeclaration, generator: &mut SchemaGenerator) -> Value {
     let mut responses = Map::new();
     for reply in &endpoint.replies {
         responses.insert(
@@ -138,7 +138,11 @@ fn operation(endpoint: &Declared, generator: &mut SchemaGenerator) -> Value {
     operation
 }
 
-fn response(endpoint: &Declared, reply: &Reply, generator: &mut SchemaGenerator) -> Value {
+fn response(
+    endpoint: &EndpointDeclaration,
+    reply: &Reply,
+    generator: &mut SchemaGenerator,
+) -> Value {
     let mut headers = reply.headers.to_vec();
     if reply.status == 200 && endpoint.is_fresh {
         headers.push(STALE);
@@ -187,7 +191,7 @@ fn describe(status: u16) -> &'static str {
 
 /// The name of the operation in clients: method and path, in the singular for one thing of many. `DELETE
 /// /v1/applications/{application}` is `delete_application`.
-fn id(endpoint: &Declared) -> String {
+fn id(endpoint: &EndpointDeclaration) -> String {
     let mut words = vec![endpoint.method.to_ascii_lowercase()];
     for part in endpoint.path.trim_start_matches("/v1/").split('/') {
         if !part.starts_with('{') {

@@ -13,10 +13,10 @@ use http::header::{AUTHORIZATION, CONNECTION, UPGRADE};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use pacemaker_client::tls::{PeerIdentity, wall_clock};
 
-use crate::answering::{self, Service};
 use crate::http::Api;
 use crate::http::error::Failure;
 use crate::peer::{self, Hello, MEMBER_REMOVED, PROTOCOL, RELEASE_TOO_OLD, headers};
+use crate::peer_server::{self, Service};
 
 /// GET [`cluster::PEER.path`](common::api::cluster::PEER.path).
 pub(crate) async fn connect(State(api): State<Arc<Api>>, mut request: Request) -> Response {
@@ -40,7 +40,7 @@ pub(crate) async fn connect(State(api): State<Arc<Api>>, mut request: Request) -
         match adopted {
             None => {}
             Some(Ok(stream)) => {
-                let serving = answering::serve(stream, service, stop);
+                let serving = peer_server::serve(stream, service, stop);
                 // The peer is told the reason when it connects again.
                 let expelled = former.wait_for(|former| former.contains(&hello.member));
                 tokio::select! {

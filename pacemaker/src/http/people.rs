@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use common::api::NoQuery;
 use common::api::people::{
-    GROUPS, GroupView, INVITATION_TTL_MAX, INVITE, InvitePerson, LIST, LogsIn, PROVIDER,
+    GROUPS, GroupView, INVITATION_TTL_MAX, INVITE, InvitePerson, LIST, LoginKind, PROVIDER,
     PersonView, ProviderView, REMOVE, RemovalQuery, RoleView, SET_PROVIDER, SET_ROLE, SetRole,
     usual_claim,
 };
@@ -54,9 +54,9 @@ fn view(state: &State, name: &PersonName, person: &Person) -> PersonView {
         roles: roles(state, &state.grants_of(person)),
         groups: person.groups.iter().cloned().collect(),
         logs_in: match (&person.subject, &person.password) {
-            (Some(_), _) => LogsIn::Provider,
-            (None, Some(_)) => LogsIn::Password,
-            (None, None) => LogsIn::Invited,
+            (Some(_), _) => LoginKind::Provider,
+            (None, Some(_)) => LoginKind::Password,
+            (None, None) => LoginKind::Invited,
         },
         invited_until: person.invitation.as_ref().map(|one| one.expires),
         created: person.created,

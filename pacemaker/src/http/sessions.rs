@@ -27,7 +27,7 @@ use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::people::roles;
-use crate::openid::{self, Refused};
+use crate::openid::{self, LoginRefusal};
 use crate::random::random_key;
 use pacemaker_core::records::people::Author;
 
@@ -46,7 +46,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 /// A login whose proof was checked.
-struct Checked {
+struct VerifiedLogin {
     person: PersonName,
     proof: Proof,
     password: Option<Secret>,
@@ -130,7 +130,7 @@ async fn with_password(
     person: PersonName,
     password: &Secret,
     new_password: Option<Secret>,
-) -> ApiResult<Checked> {
+) -> ApiResult<VerifiedLogin> {
     if let Some(new) = &new_password {
         check_strength(new)?;
     }
@@ -149,7 +149,7 @@ async fn with_password(
         Some(new) => Some(hashed(api, &new).await?),
         None => None,
     };
-    Ok(Checked {
+    Ok(VerifiedLogin {
         person,
         proof: Proof::Password(kept),
         password,
@@ -157,7 +157,11 @@ async fn with_password(
     })
 }
 
-async fn with_invitation(api: &Api, invitation: &Secret, password: &Secret) -> ApiResult<Checked> {
+async fn with_invitation(
+    api: &Api,
+    invitation: &Secret,
+    password: &Secret,
+) -> ApiResult<VerifiedLogin> {
     check_strength(password)?;
     let hash = Digest::of(invitation.reveal().as_bytes());
     let person = api.replica.read(|state| {
@@ -174,7 +178,7 @@ async fn with_invitation(api: &Api, invitation: &Secret, password: &Secret) -> A
             "The invitation is unknown, or was already used or replaced; an administrator can create another one with `pm user invite`.",
         ));
     };
-    Ok(Checked {
+    Ok(VerifiedLogin {
         person,
         proof: Proof::Invitation(hash),
         password: Some(hashed(api, password).await?),
@@ -187,7 +191,7 @@ async fn with_provider(
     id_token: &Secret,
     access_token: Option<&Secret>,
     login: &Digest,
-) -> ApiResult<Checked> {
+) -> ApiResult<VerifiedLogin> {
     let provider = api.replica.read(|state| state.people().provider.clone());
     let Some(provider) = provider else {
         return Err(refused(
@@ -196,7 +200,7 @@ async fn with_provider(
     };
     let checked = openid::check(&provider, id_token, access_token, login).await;
     let (person, claims) = checked.map_err(|error| match error {
-        Refused::Provider(error) => Failure::new(
+        LoginRefusal::Provider(error) => Failure::new(
             StatusCode::BAD_GATEWAY,
             "provider_failed",
             "The login provider failed.",
@@ -205,9 +209,11 @@ async fn with_provider(
                 provider.issuer
             ),
         ),
-        Refused::Token(_) | Refused::Nameless => refused(format!("{error}; log in again")),
+        LoginRefusal::Token(_) | LoginRefusal::Nameless => {
+            refused(format!("{error}; log in again"))
+        }
     })?;
-    Ok(Checked {
+    Ok(VerifiedLogin {
         person,
         proof: Proof::Provider(claims),
         password: None,

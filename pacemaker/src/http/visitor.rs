@@ -11,7 +11,7 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use common::api::VISITOR;
-use common::api::nodes::DoorKey;
+use common::api::nodes::ApiProxyKey;
 use common::digest::Digest;
 use common::secret::Secret;
 use http::{HeaderMap, HeaderValue};
@@ -64,9 +64,9 @@ pub(crate) fn is_one(headers: &HeaderMap) -> bool {
 }
 
 /// Gives a node the key to show.
-pub(crate) async fn tell_key(api: Arc<Api>, call: Call) -> ApiResult<DoorKey> {
+pub(crate) async fn tell_key(api: Arc<Api>, call: Call) -> ApiResult<ApiProxyKey> {
     match call.caller {
-        Caller::Node(_) | Caller::AnyNode => Ok(DoorKey { key: key(&api) }),
+        Caller::Node(_) | Caller::AnyNode => Ok(ApiProxyKey { key: key(&api) }),
         // With the key, an administrator could claim any address.
         Caller::User(_) | Caller::Nobody => Err(Failure::bad_request(
             "node_needed",

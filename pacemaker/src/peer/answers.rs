@@ -8,9 +8,9 @@ use super::message::PeerResponse;
 
 /// Sends the answers of one connection.
 #[derive(Clone, Debug)]
-pub(crate) struct Answers(pub(crate) mpsc::Sender<Bytes>);
+pub(crate) struct ResponseSender(pub(crate) mpsc::Sender<Bytes>);
 
-impl Answers {
+impl ResponseSender {
     /// Sends an answer, or drops it if the peer is gone.
     pub(crate) async fn send(&self, number: u64, answer: &PeerResponse) {
         let mut bytes = BytesMut::new();

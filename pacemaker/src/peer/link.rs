@@ -103,11 +103,11 @@ enum State {
 struct Connection {
     hello: Hello,
     queue: mpsc::UnboundedSender<Bytes>,
-    pending: Mutex<Pending>,
+    pending: Mutex<PendingRequests>,
 }
 
 #[derive(Debug, Default)]
-struct Pending {
+struct PendingRequests {
     is_closed: bool,
     waiting: BTreeMap<u64, oneshot::Sender<PeerResponse>>,
     /// Bytes in the queue.
@@ -115,7 +115,7 @@ struct Pending {
 }
 
 impl Connection {
-    fn pending(&self) -> MutexGuard<'_, Pending> {
+    fn pending(&self) -> MutexGuard<'_, PendingRequests> {
         self.pending
             .lock()
             .expect("nothing panics while holding this lock")
@@ -224,7 +224,7 @@ impl Link {
     }
 
     /// Sends a request after all earlier ones. The future resolves with the answer.
-    pub(crate) fn begin(&self, request: &Request) -> Result<Asked, CallError> {
+    pub(crate) fn begin(&self, request: &Request) -> Result<RequestGuard, CallError> {
         let connection = match &*self.shared.state.borrow() {
             State::Up(connection) => Arc::clone(connection),
             State::Connecting => return Err(self.not_sent(&"connecting".into())),
@@ -250,7 +250,7 @@ impl Link {
             connection.pending().waiting.remove(&number);
             return Err(self.not_sent(&"the connection has just ended".into()));
         }
-        Ok(Asked {
+        Ok(RequestGuard {
             target: self.shared.target,
             number,
             connection,
@@ -277,14 +277,14 @@ impl WeakLink {
 
 /// A request in progress. If it is dropped, the answer is ignored.
 #[derive(Debug)]
-pub(crate) struct Asked {
+pub(crate) struct RequestGuard {
     target: u64,
     number: u64,
     connection: Arc<Connection>,
     answer: oneshot::Receiver<PeerResponse>,
 }
 
-impl Future for Asked {
+impl Future for RequestGuard {
     type Output = Result<PeerResponse, CallError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
@@ -293,7 +293,7 @@ impl Future for Asked {
     }
 }
 
-impl Drop for Asked {
+impl Drop for RequestGuard {
     fn drop(&mut self) {
         self.connection.pending().waiting.remove(&self.number);
     }

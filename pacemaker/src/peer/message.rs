@@ -52,9 +52,9 @@ pub(crate) enum PeerResponse {
     /// The request was carried out.
     Done,
     /// To [`Request::Append`].
-    Append(Appended),
+    Append(AppendResult),
     /// To [`Request::Vote`] and [`Request::PreVote`].
-    Ballot(Counted),
+    Ballot(VoteResult),
     /// To the last [`Request::Snapshot`]: the vote of the pacemaker that installed it.
     Snapshot(StoredVote),
     /// To [`Request::Propose`]: the leader has applied the command.
@@ -136,7 +136,7 @@ pub(crate) struct Append {
 
 /// The result of an [`Append`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Appended {
+pub(crate) enum AppendResult {
     /// The logs agree up to here, and it is on disk.
     Matched(Option<StoredLogId>),
     /// The entry before the first is missing, or is a different one.
@@ -158,7 +158,7 @@ pub(crate) struct Ballot {
 
 /// The answer to a candidate.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Counted {
+pub(crate) struct VoteResult {
     /// The vote of the member that was asked.
     pub(crate) vote: StoredVote,
     /// True if the candidate gets the vote.

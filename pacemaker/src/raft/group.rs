@@ -8,7 +8,7 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{ChangeMembers, Instant as _, RaftMetrics, ServerState};
 
 use crate::peer::{Group, Member, PeerAddress};
-use crate::raft::types::{Seat, TypeConfig};
+use crate::raft::types::{MemberNode, TypeConfig};
 use crate::raft::{ProposeError, Proposer};
 
 /// A leader that has heard from no majority for this long may have been replaced, so it stops acknowledging reports of
@@ -86,7 +86,9 @@ impl Proposer {
         number: u64,
         place: PeerAddress,
     ) -> Result<(), ProposeError> {
-        let added = self.raft.add_learner(number, Seat::from(place), false);
+        let added = self
+            .raft
+            .add_learner(number, MemberNode::from(place), false);
         changed(added.await)
     }
 
@@ -107,7 +109,7 @@ impl Proposer {
         places: BTreeMap<u64, PeerAddress>,
     ) -> Result<(), ProposeError> {
         let seats = places.into_iter();
-        let seats = seats.map(|(number, place)| (number, Seat::from(place)));
+        let seats = seats.map(|(number, place)| (number, MemberNode::from(place)));
         self.change(ChangeMembers::SetNodes(seats.collect())).await
     }
 
@@ -129,7 +131,7 @@ impl Proposer {
         }
     }
 
-    async fn change(&self, change: ChangeMembers<u64, Seat>) -> Result<(), ProposeError> {
+    async fn change(&self, change: ChangeMembers<u64, MemberNode>) -> Result<(), ProposeError> {
         changed(self.raft.change_membership(change, false).await)
     }
 }

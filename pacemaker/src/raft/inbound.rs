@@ -11,11 +11,11 @@ use pacemaker_core::command::Command;
 use tokio::sync::mpsc;
 
 use crate::peer::{
-    Answers, Append, Appended, Ballot, PeerResponse, SnapshotChunk, StoredVote, Transfer,
+    Append, AppendResult, Ballot, PeerResponse, ResponseSender, SnapshotChunk, StoredVote, Transfer,
 };
 use crate::raft::snapshot_files::Image;
 use crate::raft::types::{TypeConfig, Vote};
-use crate::raft::{Here, ProposeError, Proposer, wire};
+use crate::raft::{LocalOutcome, ProposeError, Proposer, wire};
 
 /// The most appends of one stream that wait for openraft. Beyond that, reading the connection waits.
 const APPENDS_WAITING: usize = 64;
@@ -31,12 +31,12 @@ impl Proposer {
             Err(error) => return PeerResponse::Refused(error.to_string()),
         };
         PeerResponse::Append(match self.raft.append_entries(request).await {
-            Ok(AppendEntriesResponse::Success) => Appended::Matched(previous),
+            Ok(AppendEntriesResponse::Success) => AppendResult::Matched(previous),
             Ok(AppendEntriesResponse::PartialSuccess(matched)) => {
-                Appended::Matched(matched.map(Into::into))
+                AppendResult::Matched(matched.map(Into::into))
             }
-            Ok(AppendEntriesResponse::Conflict) => Appended::Conflict(previous),
-            Ok(AppendEntriesResponse::HigherVote(vote)) => Appended::HigherVote((&vote).into()),
+            Ok(AppendEntriesResponse::Conflict) => AppendResult::Conflict(previous),
+            Ok(AppendEntriesResponse::HigherVote(vote)) => AppendResult::HigherVote((&vote).into()),
             Err(error) => return PeerResponse::Unknown(error.to_string()),
         })
     }
@@ -103,9 +103,9 @@ impl Proposer {
         // A command that cannot get a fingerprint is refused when it is applied.
         let command = self.named(Arc::clone(&command)).unwrap_or(command);
         match self.write_here(&command, None).await {
-            Ok(Here::Done { index, outcome }) => PeerResponse::Proposed { index, outcome },
-            Ok(Here::NotLeader(leader)) => PeerResponse::NotLeader(leader),
-            Ok(Here::Unknown) => PeerResponse::Unknown(
+            Ok(LocalOutcome::Done { index, outcome }) => PeerResponse::Proposed { index, outcome },
+            Ok(LocalOutcome::NotLeader(leader)) => PeerResponse::NotLeader(leader),
+            Ok(LocalOutcome::Unknown) => PeerResponse::Unknown(
                 "the leader changed while the command was in progress".to_owned(),
             ),
             Err(ProposeError::DiskFull) => PeerResponse::DiskFull,
@@ -121,13 +121,13 @@ type Numbered = (u64, AppendEntriesRequest<TypeConfig>);
 #[derive(Debug)]
 pub(crate) struct AppendStream {
     proposer: Proposer,
-    answers: Answers,
+    answers: ResponseSender,
     current: Option<(u64, mpsc::Sender<Numbered>)>,
 }
 
 impl AppendStream {
     /// Creates it without a stream.
-    pub(crate) fn new(proposer: Proposer, answers: Answers) -> Self {
+    pub(crate) fn new(proposer: Proposer, answers: ResponseSender) -> Self {
         Self {
             proposer,
             answers,
@@ -162,7 +162,7 @@ impl AppendStream {
 }
 
 /// Feeds one stream to openraft and sends its answers, until it ends.
-async fn run(proposer: Proposer, receiver: mpsc::Receiver<Numbered>, answers: Answers) {
+async fn run(proposer: Proposer, receiver: mpsc::Receiver<Numbered>, answers: ResponseSender) {
     let numbers = Arc::new(Mutex::new(VecDeque::new()));
     let given = Arc::clone(&numbers);
     let requests = futures_util::stream::unfold(receiver, move |mut receiver| {

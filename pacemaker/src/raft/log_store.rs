@@ -12,11 +12,11 @@
 //!
 //! The store decides nothing, and never answers before the disk has.
 
+mod appender;
 mod disk;
 mod frame;
 mod journal;
-mod pen;
-mod places;
+mod locations;
 mod record;
 mod replay;
 mod segments;
@@ -37,10 +37,10 @@ use tokio::sync::{mpsc, oneshot};
 #[cfg(not(test))]
 use tokio::task::spawn_blocking;
 
+use self::appender::Appender;
 use self::disk::Disk;
 use self::journal::Lengths;
-use self::pen::Pen;
-use self::replay::Opened;
+use self::replay::OpenedLog;
 use self::tail::Tail;
 use self::write::Write;
 use crate::metrics::Metrics;
@@ -50,7 +50,7 @@ use crate::raft::simulation::runtime::spawn_blocking;
 use crate::raft::types::{self, Entry, LogId, TypeConfig, Vote};
 
 #[cfg(test)]
-pub(crate) use self::pen::COMMITTED_EVERY;
+pub(crate) use self::appender::COMMITTED_EVERY;
 pub(crate) use self::replay::OpenError;
 pub(crate) use self::writer::Writer;
 #[cfg(test)]
@@ -117,15 +117,15 @@ impl LogStore {
         Ok(Self::of(opened, metrics))
     }
 
-    fn of(opened: Opened, metrics: &Metrics) -> (Self, Writer) {
-        let Opened {
+    fn of(opened: OpenedLog, metrics: &Metrics) -> (Self, Writer) {
+        let OpenedLog {
             disk,
             tail,
             journal,
         } = opened;
         let tail = Arc::new(Mutex::new(tail));
         let (queue, waiting) = mpsc::channel(QUEUE_LENGTH);
-        let pen = Pen::new(journal, Arc::clone(&tail), metrics.flush_seconds.clone());
+        let pen = Appender::new(journal, Arc::clone(&tail), metrics.flush_seconds.clone());
         let store = Self { tail, disk, queue };
         (store, Writer::new(pen, waiting))
     }

@@ -21,7 +21,7 @@ use openraft::raft::{
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
 use crate::peer::{CallError, Lane, Link, PeerResponse, Peers, Request, SnapshotChunk};
-use crate::raft::types::{Seat, SnapshotBytes, TypeConfig};
+use crate::raft::types::{MemberNode, SnapshotBytes, TypeConfig};
 use crate::raft::wire;
 
 /// The most appends in progress to one peer: enough to fill the line, few enough to limit memory.
@@ -56,7 +56,7 @@ impl Network {
         Self { peers }
     }
 
-    fn peer(&self, target: u64, member: &Seat, lane: Lane) -> Peer {
+    fn peer(&self, target: u64, member: &MemberNode, lane: Lane) -> Peer {
         let place = member.place();
         Peer {
             own: self.peers.credentials().member,
@@ -71,11 +71,11 @@ impl Network {
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Peer;
 
-    async fn new_client(&mut self, target: u64, member: &Seat) -> Peer {
+    async fn new_client(&mut self, target: u64, member: &MemberNode) -> Peer {
         self.peer(target, member, Lane::Large)
     }
 
-    async fn new_heartbeat_client(&mut self, target: u64, member: &Seat) -> Peer {
+    async fn new_heartbeat_client(&mut self, target: u64, member: &MemberNode) -> Peer {
         self.peer(target, member, Lane::Quick)
     }
 }

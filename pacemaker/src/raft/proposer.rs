@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 
 use super::Raft;
-use super::room::Room;
+use super::disk_space::DiskSpace;
 use super::types::{Proposal, TypeConfig};
 use crate::metrics::{Metrics, ResultLabel};
 use crate::peer::{CallError, PeerResponse, Peers, Request, SharedCommand};
@@ -77,7 +77,7 @@ pub(crate) struct Proposer {
     /// Where commands go if another pacemaker leads.
     pub(super) peers: Peers,
     pub(super) former: watch::Receiver<Arc<BTreeSet<u64>>>,
-    pub(super) room: Room,
+    pub(super) room: DiskSpace,
     /// Proposals in progress, for which stopping waits.
     pub(super) working: TaskTracker,
     /// True once this pacemaker knows that it was removed from the group.
@@ -86,7 +86,7 @@ pub(crate) struct Proposer {
 
 /// What happened to a command that was given to this pacemaker's Raft.
 #[derive(Debug)]
-pub(super) enum Here {
+pub(super) enum LocalOutcome {
     /// It has been applied.
     Done {
         /// The index of its log entry.
@@ -134,11 +134,11 @@ impl Proposer {
     ) -> Result<Result<Outcome, Rejection>, ProposeError> {
         let started = Instant::now();
         let answer = match self.write_here(&Arc::new(command), Some(term)).await {
-            Ok(Here::Done { outcome, .. }) => Ok(outcome),
-            Ok(Here::NotLeader(leader)) => {
+            Ok(LocalOutcome::Done { outcome, .. }) => Ok(outcome),
+            Ok(LocalOutcome::NotLeader(leader)) => {
                 Err(leader.map_or(ProposeError::NoLeader, ProposeError::OtherLeader))
             }
-            Ok(Here::Unknown) => Err(ProposeError::OutcomeUnknown),
+            Ok(LocalOutcome::Unknown) => Err(ProposeError::OutcomeUnknown),
             Err(error) => Err(error),
         };
         self.count(started, &answer);
@@ -167,9 +167,9 @@ impl Proposer {
         let deadline = Instant::now() + LEADER_PATIENCE;
         loop {
             let leader = match self.write_here(&command, None).await {
-                Ok(Here::Done { outcome, .. }) => return Ok(outcome),
-                Ok(Here::NotLeader(leader)) => leader,
-                Ok(Here::Unknown) => {
+                Ok(LocalOutcome::Done { outcome, .. }) => return Ok(outcome),
+                Ok(LocalOutcome::NotLeader(leader)) => leader,
+                Ok(LocalOutcome::Unknown) => {
                     repeatable(&command)?;
                     None
                 }
@@ -219,7 +219,7 @@ impl Proposer {
         &self,
         command: &Arc<Command>,
         term: Option<u64>,
-    ) -> Result<Here, ProposeError> {
+    ) -> Result<LocalOutcome, ProposeError> {
         if self.raft.is_leader() && !self.room.is_there_for(command) {
             return Err(ProposeError::DiskFull);
         }
@@ -236,17 +236,17 @@ impl Proposer {
             return Err(ProposeError::Failed(Fatal::<TypeConfig>::Stopped.into()));
         };
         match result {
-            Ok(response) => Ok(Here::Done {
+            Ok(response) => Ok(LocalOutcome::Done {
                 index: response.log_id.index(),
                 outcome: response
                     .data
                     .0
                     .expect("the answer to a command has an outcome"),
             }),
-            Err(ClientWriteError::ForwardToLeader(forward)) => Ok(Here::NotLeader(
+            Err(ClientWriteError::ForwardToLeader(forward)) => Ok(LocalOutcome::NotLeader(
                 forward.leader_id.filter(|leader| *leader != self.own()),
             )),
-            Err(ClientWriteError::LogEntryDiscarded(_)) => Ok(Here::Unknown),
+            Err(ClientWriteError::LogEntryDiscarded(_)) => Ok(LocalOutcome::Unknown),
             Err(error) => Err(ProposeError::Failed(error.into())),
         }
     }

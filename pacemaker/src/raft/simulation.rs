@@ -11,7 +11,7 @@ mod machine;
 mod network;
 mod random;
 pub(in crate::raft) mod runtime;
-pub(in crate::raft) mod shelf;
+pub(in crate::raft) mod snapshots;
 mod stories;
 mod watched;
 mod witness;

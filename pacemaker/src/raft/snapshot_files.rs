@@ -21,7 +21,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::peer::StoredLogId;
 #[cfg(test)]
-use crate::raft::simulation::shelf::Shelf;
+use crate::raft::simulation::snapshots::SimulatedSnapshots;
 use crate::raft::types::{SnapshotBytes, SnapshotMeta, StoredMembers, StoredMembership, damaged};
 use crate::replica::ReplicaState;
 
@@ -51,7 +51,7 @@ pub(crate) struct Image {
 
 /// An image to be written.
 #[derive(Serialize)]
-struct Writing<'a> {
+struct ImageToWrite<'a> {
     last: Option<StoredLogId>,
     members_at: Option<StoredLogId>,
     members: StoredMembers,
@@ -62,7 +62,7 @@ struct Writing<'a> {
 
 /// An image that was read.
 #[derive(Deserialize)]
-struct Reading {
+struct ReadImage {
     last: Option<StoredLogId>,
     members_at: Option<StoredLogId>,
     members: StoredMembers,
@@ -78,7 +78,7 @@ impl Image {
         let membership = &self.meta.last_membership;
         let mut bytes = vec![0; HEADER_BYTES];
         let mut compressor = zstd::Encoder::new(&mut bytes, COMPRESSION)?;
-        Writing {
+        ImageToWrite {
             last: self.meta.last_log_id.map(Into::into),
             members_at: membership.log_id().map(Into::into),
             members: membership.membership().into(),
@@ -117,7 +117,7 @@ impl Image {
                 "the checksum of the snapshot does not match its content",
             ));
         }
-        let reading: Reading =
+        let reading: ReadImage =
             rmp_serde::from_read(io::BufReader::new(zstd::Decoder::new(body)?)).map_err(damaged)?;
         Ok(Self {
             meta: SnapshotMeta {
@@ -153,7 +153,7 @@ impl SnapshotFiles {
 
     /// The snapshots on the disk of a simulated machine.
     #[cfg(test)]
-    pub(crate) fn simulated(shelf: Shelf) -> Self {
+    pub(crate) fn simulated(shelf: SimulatedSnapshots) -> Self {
         Self {
             place: SnapshotStorage::Shelf(shelf),
         }
@@ -201,7 +201,7 @@ impl SnapshotFiles {
 enum SnapshotStorage {
     Directory(PathBuf),
     #[cfg(test)]
-    Shelf(Shelf),
+    Shelf(SimulatedSnapshots),
 }
 
 impl SnapshotStorage {

@@ -25,7 +25,7 @@ use tokio::task::spawn_blocking;
 use crate::raft::simulation::runtime::spawn_blocking;
 use crate::raft::snapshot_files::{Image, SnapshotFiles};
 use crate::raft::types::{
-    LogId, Proposal, Reply, Seat, SnapshotBytes, SnapshotMeta, StoredMembership, TypeConfig,
+    LogId, MemberNode, Proposal, Reply, SnapshotBytes, SnapshotMeta, StoredMembership, TypeConfig,
 };
 use crate::replica::{Replica, ReplicaState, has_changed};
 
@@ -71,7 +71,7 @@ impl StateMachine {
     }
 
     /// The members and their addresses, including this one if it is a member.
-    pub(super) fn seats(&self) -> impl Iterator<Item = (u64, &Seat)> {
+    pub(super) fn seats(&self) -> impl Iterator<Item = (u64, &MemberNode)> {
         self.membership
             .nodes()
             .map(|(number, seat)| (*number, seat))
@@ -81,7 +81,7 @@ impl StateMachine {
     /// this member. `passed` is the time since the last change. Blocks.
     pub(super) fn found(&mut self, member: u64, begin: LogId, passed: Span) -> io::Result<()> {
         let seat = self.seats().find(|(number, _)| *number == member);
-        let seats: BTreeMap<u64, Seat> = seat
+        let seats: BTreeMap<u64, MemberNode> = seat
             .map(|(number, seat)| (number, seat.clone()))
             .into_iter()
             .collect();

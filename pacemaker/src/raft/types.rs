@@ -30,7 +30,7 @@ openraft::declare_raft_types!(
     pub(crate) TypeConfig:
         D = Proposal,
         R = Reply,
-        Node = Seat,
+        Node = MemberNode,
         // At most one leader in a term, so the term alone is enough to fence off old leaders.
         LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>,
         AsyncRuntime = Runtime,
@@ -51,14 +51,14 @@ pub(crate) type LeaderId = openraft::alias::CommittedLeaderIdOf<TypeConfig>;
 
 /// The address of a member, and which log it has. This is openraft's node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Seat {
+pub(crate) struct MemberNode {
     /// `host:port`.
     pub(crate) address: String,
     /// Created with its log. Empty for a member that was added before incarnations existed.
     pub(crate) incarnation: String,
 }
 
-impl Seat {
+impl MemberNode {
     /// Where links find it, and which log it must have.
     pub(crate) fn place(&self) -> PeerAddress {
         PeerAddress {
@@ -68,7 +68,7 @@ impl Seat {
     }
 }
 
-impl From<PeerAddress> for Seat {
+impl From<PeerAddress> for MemberNode {
     fn from(place: PeerAddress) -> Self {
         Self {
             address: place.address,
@@ -77,7 +77,7 @@ impl From<PeerAddress> for Seat {
     }
 }
 
-impl fmt::Display for Seat {
+impl fmt::Display for MemberNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.address)
     }
@@ -169,8 +169,8 @@ pub(crate) struct StoredMembers {
     incarnations: BTreeMap<u64, String>,
 }
 
-impl From<&Membership<u64, Seat>> for StoredMembers {
-    fn from(membership: &Membership<u64, Seat>) -> Self {
+impl From<&Membership<u64, MemberNode>> for StoredMembers {
+    fn from(membership: &Membership<u64, MemberNode>) -> Self {
         Self {
             voters: membership.get_joint_config().clone(),
             addresses: membership
@@ -187,16 +187,16 @@ impl From<&Membership<u64, Seat>> for StoredMembers {
 
 impl StoredMembers {
     /// Converts the members into openraft's form.
-    pub(crate) fn membership(mut self) -> io::Result<Membership<u64, Seat>> {
+    pub(crate) fn membership(mut self) -> io::Result<Membership<u64, MemberNode>> {
         if self.voters.is_empty() {
             return Ok(Membership::default());
         }
-        let nodes: BTreeMap<u64, Seat> = self
+        let nodes: BTreeMap<u64, MemberNode> = self
             .addresses
             .into_iter()
             .map(|(id, address)| {
                 let incarnation = self.incarnations.remove(&id).unwrap_or_default();
-                let member = Seat {
+                let member = MemberNode {
                     address,
                     incarnation,
                 };
@@ -376,7 +376,7 @@ mod tests {
         let id = LogId::new(LeaderId { term: 3 }, 7);
         let members = Membership::new(
             vec![BTreeSet::from([1])],
-            BTreeMap::from([(1, Seat::from(PeerAddress::new("one")))]),
+            BTreeMap::from([(1, MemberNode::from(PeerAddress::new("one")))]),
         )
         .unwrap();
         let entry = Entry::new(id, EntryPayload::Membership(members));

@@ -8,7 +8,7 @@ use openraft::raft::{
     VoteRequest, VoteResponse,
 };
 
-use crate::peer::{Append, Appended, Ballot, Blob, Counted, PeerResponse, Transfer};
+use crate::peer::{Append, AppendResult, Ballot, Blob, PeerResponse, Transfer, VoteResult};
 use crate::raft::types::{self, TypeConfig};
 
 pub(super) fn blob(bytes: Bytes) -> Blob {
@@ -50,9 +50,9 @@ pub(super) fn append_request(append: Append) -> io::Result<AppendEntriesRequest<
 
 pub(super) fn append_answer(result: &StreamAppendResult<TypeConfig>) -> PeerResponse {
     PeerResponse::Append(match result {
-        Ok(matched) => Appended::Matched(matched.map(Into::into)),
-        Err(StreamAppendError::Conflict(at)) => Appended::Conflict(Some((*at).into())),
-        Err(StreamAppendError::HigherVote(vote)) => Appended::HigherVote(vote.into()),
+        Ok(matched) => AppendResult::Matched(matched.map(Into::into)),
+        Err(StreamAppendError::Conflict(at)) => AppendResult::Conflict(Some((*at).into())),
+        Err(StreamAppendError::HigherVote(vote)) => AppendResult::HigherVote(vote.into()),
     })
 }
 
@@ -61,11 +61,11 @@ pub(super) fn appended(
     answer: PeerResponse,
 ) -> Result<StreamAppendResult<TypeConfig>, PeerResponse> {
     match answer {
-        PeerResponse::Append(Appended::Matched(matched)) => Ok(Ok(matched.map(Into::into))),
-        PeerResponse::Append(Appended::Conflict(Some(at))) => {
+        PeerResponse::Append(AppendResult::Matched(matched)) => Ok(Ok(matched.map(Into::into))),
+        PeerResponse::Append(AppendResult::Conflict(Some(at))) => {
             Ok(Err(StreamAppendError::Conflict(at.into())))
         }
-        PeerResponse::Append(Appended::HigherVote(vote)) => {
+        PeerResponse::Append(AppendResult::HigherVote(vote)) => {
             Ok(Err(StreamAppendError::HigherVote(vote.into())))
         }
         answer => Err(answer),
@@ -89,7 +89,7 @@ pub(super) fn vote_request(ballot: &Ballot) -> VoteRequest<TypeConfig> {
 }
 
 pub(super) fn count(response: &VoteResponse<TypeConfig>) -> PeerResponse {
-    PeerResponse::Ballot(Counted {
+    PeerResponse::Ballot(VoteResult {
         vote: (&response.vote).into(),
         is_granted: response.vote_granted,
         last: response.last_log_id.map(Into::into),

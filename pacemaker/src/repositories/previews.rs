@@ -11,7 +11,7 @@ use pacemaker_core::command::{
     DeleteWorkspace, SettingChanges,
 };
 
-use super::{Later, Repositories};
+use super::{Repositories, RetryReason};
 use crate::duties::{Duty, Next};
 use pacemaker_core::records::people::Scope;
 
@@ -55,7 +55,7 @@ impl Repositories {
         due: &DueFetch,
         stub: &WorkspaceStub,
         name: &ApplicationName,
-    ) -> Result<(), Later> {
+    ) -> Result<(), RetryReason> {
         let made = self.propose(Command::CreateWorkspace(CreateWorkspace {
             name: format!("Pull request {} of {name}", due.pull_request),
             stub: stub.clone(),
@@ -90,7 +90,7 @@ impl Repositories {
         stub: &WorkspaceStub,
         name: &ApplicationName,
         changes: BTreeMap<Option<InstanceTypeName>, SettingChanges>,
-    ) -> Result<(), Later> {
+    ) -> Result<(), RetryReason> {
         let command = Command::ChangeSettings(ChangeSettings {
             workspace: stub.clone(),
             application: name.clone(),
@@ -110,7 +110,7 @@ impl Repositories {
     }
 
     /// Deletes a workspace with everything in it, one step at a time.
-    pub(super) async fn remove_workspace(&self, stub: &WorkspaceStub) -> Result<(), Later> {
+    pub(super) async fn remove_workspace(&self, stub: &WorkspaceStub) -> Result<(), RetryReason> {
         let found = self.one_offs.replica.read(|state| {
             let mut workspaces = state.workspaces().into_iter();
             let workspace = workspaces.find(|one| one.stub == *stub)?.id;
@@ -149,7 +149,7 @@ impl Repositories {
             });
             self.propose(command).await?;
         }
-        Err(Later::Removing)
+        Err(RetryReason::Removing)
     }
 }
 

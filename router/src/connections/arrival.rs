@@ -20,8 +20,8 @@ use tokio_rustls::TlsAcceptor;
 use crate::connections::activity::Activity;
 use crate::connections::client::{Client, Scheme};
 use crate::connections::client_socket::ClientSocket;
-use crate::connections::noting::Noting;
-use crate::connections::proxy_protocol::{HEADER_MAX_BYTES, Look, look};
+use crate::connections::proxy_protocol::{HEADER_MAX_BYTES, ParseOutcome, look};
+use crate::connections::tracked_socket::TrackedSocket;
 use crate::worker::Worker;
 
 /// The first byte of every TLS connection: the record type of a handshake.
@@ -29,7 +29,7 @@ const HANDSHAKE: u8 = 22;
 
 /// A connection as accepted by a listener.
 #[derive(Debug)]
-pub(crate) struct Accepted {
+pub(crate) struct AcceptedConnection {
     pub(crate) stream: TcpStream,
     pub(crate) remote: SocketAddr,
     /// The protocol of its port.
@@ -38,7 +38,7 @@ pub(crate) struct Accepted {
 
 /// A client that is ready to send requests.
 #[derive(Debug)]
-pub(crate) struct Arrived {
+pub(crate) struct ReadyClient {
     pub(crate) client: Rc<Client>,
     pub(crate) socket: ClientSocket,
     /// Bytes of its requests that have already been read.
@@ -47,25 +47,34 @@ pub(crate) struct Arrived {
 
 /// A connection before its first request. Boxed, because every future that passes it on reserves room for it as long
 /// as the connection lives.
-pub(crate) enum Arriving {
-    Done(Box<Arrived>),
+pub(crate) enum Handshake {
+    Done(Box<ReadyClient>),
     /// `None` if the connection is unusable.
-    Waits(Pin<Box<dyn Future<Output = Option<Box<Arrived>>>>>),
+    Waits(Pin<Box<dyn Future<Output = Option<Box<ReadyClient>>>>>),
 }
 
-impl Arriving {
-    pub(crate) fn begin(worker: &Rc<Worker>, activity: Arc<Activity>, accepted: Accepted) -> Self {
+impl Handshake {
+    pub(crate) fn begin(
+        worker: &Rc<Worker>,
+        activity: Arc<Activity>,
+        accepted: AcceptedConnection,
+    ) -> Self {
         let (remote, scheme) = (accepted.remote, accepted.scheme);
         if scheme == Scheme::Http && !worker.is_trusted(remote.ip()) {
             let stream = accepted.stream;
-            let socket = ClientSocket::Plain(Noting { stream, activity });
-            return Self::Done(Arrived::new(worker, (remote, scheme), socket, Vec::new()));
+            let socket = ClientSocket::Plain(TrackedSocket { stream, activity });
+            return Self::Done(ReadyClient::new(
+                worker,
+                (remote, scheme),
+                socket,
+                Vec::new(),
+            ));
         }
         Self::Waits(Box::pin(arrive(Rc::clone(worker), activity, accepted)))
     }
 }
 
-impl Arrived {
+impl ReadyClient {
     fn new(
         worker: &Worker,
         (remote, scheme): (SocketAddr, Scheme),
@@ -92,8 +101,8 @@ impl Arrived {
 async fn arrive(
     worker: Rc<Worker>,
     activity: Arc<Activity>,
-    accepted: Accepted,
-) -> Option<Box<Arrived>> {
+    accepted: AcceptedConnection,
+) -> Option<Box<ReadyClient>> {
     let peer = accepted.remote;
     match try_to_arrive(&worker, activity, accepted).await {
         Ok(arrived) => Some(arrived),
@@ -111,9 +120,9 @@ async fn arrive(
 async fn try_to_arrive(
     worker: &Worker,
     activity: Arc<Activity>,
-    accepted: Accepted,
-) -> io::Result<Box<Arrived>> {
-    let Accepted {
+    accepted: AcceptedConnection,
+) -> io::Result<Box<ReadyClient>> {
+    let AcceptedConnection {
         mut stream,
         mut remote,
         mut scheme,
@@ -127,7 +136,7 @@ async fn try_to_arrive(
     if scheme == Scheme::Https && !begins_with_tls(&stream, &read).await? {
         scheme = Scheme::Astray;
     }
-    let noting = Noting { stream, activity };
+    let noting = TrackedSocket { stream, activity };
     let socket = match scheme {
         Scheme::Http | Scheme::Astray => ClientSocket::Plain(noting),
         Scheme::Https => shake_hands(worker, noting).await?,
@@ -135,7 +144,7 @@ async fn try_to_arrive(
     if !read.is_empty() {
         socket.noting().activity.bytes_came();
     }
-    Ok(Arrived::new(worker, (remote, scheme), socket, read))
+    Ok(ReadyClient::new(worker, (remote, scheme), socket, read))
 }
 
 /// The first bytes of a trusted client.
@@ -155,19 +164,19 @@ async fn hear_introduction(stream: &mut TcpStream) -> io::Result<Introduction> {
         let seen = stream.peek(&mut room).await?;
         read.extend_from_slice(&room[..seen]);
         match look(&read) {
-            Look::Partial if seen > 0 => {
+            ParseOutcome::Partial if seen > 0 => {
                 stream.read_exact(&mut room[..seen]).await?;
             }
-            Look::Partial | Look::Absent => {
+            ParseOutcome::Partial | ParseOutcome::Absent => {
                 read.truncate(before);
                 return Ok(Introduction { client: None, read });
             }
-            Look::Whole { length, client } => {
+            ParseOutcome::Whole { length, client } => {
                 stream.read_exact(&mut room[..length - before]).await?;
                 let read = Vec::new();
                 return Ok(Introduction { client, read });
             }
-            Look::Malformed => return Err(io::ErrorKind::InvalidInput.into()),
+            ParseOutcome::Malformed => return Err(io::ErrorKind::InvalidInput.into()),
         }
     }
 }
@@ -185,7 +194,7 @@ async fn begins_with_tls(stream: &TcpStream, read: &[u8]) -> io::Result<bool> {
     Ok(first == [HANDSHAKE])
 }
 
-async fn shake_hands(worker: &Worker, stream: Noting) -> io::Result<ClientSocket> {
+async fn shake_hands(worker: &Worker, stream: TrackedSocket) -> io::Result<ClientSocket> {
     // The TLS handshake is treated as the start of the first request, so a draining worker still answers it.
     stream.activity.bytes_came();
     let https = worker.shared.https.as_ref();

@@ -24,7 +24,7 @@ const STRANGE_WAIT: Duration = Duration::from_secs(60);
 const WATCH_MIN: Duration = Duration::from_secs(3);
 
 /// The source and the destinations of certificates.
-pub(crate) struct Following {
+pub(crate) struct CertificateWatcher {
     pub(crate) tls: Arc<Tls>,
     pub(crate) file: CertificateFile,
     /// Knows which cluster this router belongs to, and whether it was removed.
@@ -32,13 +32,13 @@ pub(crate) struct Following {
 }
 
 /// What to do after a request.
-enum Next {
+enum NextStep {
     AskOn,
     Pause,
     PauseLong,
 }
 
-impl Following {
+impl CertificateWatcher {
     /// Watches the cluster's certificates until `shutdown`.
     pub(crate) async fn run(self, client: Client, shutdown: CancellationToken) {
         let mut backoff = WATCH_BACKOFF;
@@ -53,10 +53,10 @@ impl Following {
             let next = match answer {
                 Ok(Some(newer)) if newer.generation > held => {
                     self.take(newer).await;
-                    Next::AskOn
+                    NextStep::AskOn
                 }
-                Ok(_) if begun.elapsed() > WATCH_MIN => Next::AskOn,
-                Ok(_) => Next::Pause,
+                Ok(_) if begun.elapsed() > WATCH_MIN => NextStep::AskOn,
+                Ok(_) => NextStep::Pause,
                 Err(error) => {
                     let next = self.failed(&error, was_refused);
                     was_refused = !error.is_unreachable();
@@ -64,13 +64,13 @@ impl Following {
                 }
             };
             let is_over = match next {
-                Next::AskOn => {
+                NextStep::AskOn => {
                     was_refused = false;
                     backoff.reset();
                     false
                 }
-                Next::Pause => wait_with_jitter(&mut backoff, &shutdown).await.is_break(),
-                Next::PauseLong => timeout(STRANGE_WAIT, shutdown.cancelled()).await.is_ok(),
+                NextStep::Pause => wait_with_jitter(&mut backoff, &shutdown).await.is_break(),
+                NextStep::PauseLong => timeout(STRANGE_WAIT, shutdown.cancelled()).await.is_ok(),
             };
             if is_over {
                 return;
@@ -101,15 +101,15 @@ impl Following {
         }
     }
 
-    fn failed(&self, error: &Error, was_refused: bool) -> Next {
+    fn failed(&self, error: &Error, was_refused: bool) -> NextStep {
         if self.tables.is_removed() {
             self.file.discard();
             self.tls.withdraw();
-            return Next::PauseLong;
+            return NextStep::PauseLong;
         }
         if error.status() == Some(404) {
             tracing::debug!("the pacemakers run a release without certificates");
-            return Next::PauseLong;
+            return NextStep::PauseLong;
         }
         // If no pacemaker responds, the watch of the routes reports it.
         if !was_refused && !error.is_unreachable() && !error.is_removal() {
@@ -118,6 +118,6 @@ impl Following {
                 "could not watch the certificates: using the last ones"
             );
         }
-        Next::Pause
+        NextStep::Pause
     }
 }

@@ -54,7 +54,7 @@ pub(crate) enum ConnectionOrder {
 }
 
 /// The worker's side of one open connection.
-pub(crate) struct Watched {
+pub(crate) struct WatchedConnection {
     activity: Arc<Activity>,
     order: Cell<ConnectionOrder>,
     waker: RefCell<Option<Waker>>,
@@ -62,15 +62,15 @@ pub(crate) struct Watched {
     is_lingering: Cell<bool>,
 }
 
-impl fmt::Debug for Watched {
+impl fmt::Debug for WatchedConnection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Watched")
+        f.debug_struct("WatchedConnection")
             .field("order", &self.order)
             .finish_non_exhaustive()
     }
 }
 
-impl Watched {
+impl WatchedConnection {
     pub(crate) fn new(activity: Arc<Activity>) -> Self {
         Self {
             activity,

@@ -7,19 +7,19 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::server::TlsStream;
 
-use crate::connections::noting::Noting;
+use crate::connections::tracked_socket::TrackedSocket;
 
 /// The socket of a client.
 #[derive(Debug)]
 pub(crate) enum ClientSocket {
-    Plain(Noting),
+    Plain(TrackedSocket),
     /// Boxed, so that plain connections do not reserve room for it.
-    Tls(Box<TlsStream<Noting>>),
+    Tls(Box<TlsStream<TrackedSocket>>),
 }
 
 impl ClientSocket {
     /// The TCP socket, with the state of its client.
-    pub(crate) fn noting(&self) -> &Noting {
+    pub(crate) fn noting(&self) -> &TrackedSocket {
         match self {
             Self::Plain(stream) => stream,
             Self::Tls(stream) => stream.get_ref().0,

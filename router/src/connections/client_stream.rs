@@ -15,14 +15,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::connections::activity::Activity;
 use crate::connections::client_socket::ClientSocket;
-use crate::connections::gather::Gathering;
+use crate::connections::coalescing::CoalescingSocket;
 use crate::http::intake::{Intake, ROOM_BYTES};
 
 /// A client's socket.
 #[derive(Debug)]
 pub(crate) struct ClientStream {
     /// `None` after the socket was taken back.
-    stream: Option<Gathering<ClientSocket>>,
+    stream: Option<CoalescingSocket<ClientSocket>>,
     activity: Arc<Activity>,
     intake: Intake,
 }
@@ -31,7 +31,7 @@ impl ClientStream {
     pub(crate) fn new(socket: ClientSocket, intake: Intake) -> Self {
         Self {
             activity: Arc::clone(&socket.noting().activity),
-            stream: Some(Gathering(socket)),
+            stream: Some(CoalescingSocket(socket)),
             intake,
         }
     }
@@ -41,7 +41,7 @@ impl ClientStream {
         self.stream.take().map(|stream| stream.0)
     }
 
-    fn stream(&mut self) -> Pin<&mut Gathering<ClientSocket>> {
+    fn stream(&mut self) -> Pin<&mut CoalescingSocket<ClientSocket>> {
         let stream = self.stream.as_mut();
         Pin::new(stream.expect("taking the socket consumes the stream"))
     }

@@ -17,8 +17,8 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead as _, AsyncWriteExt as _, ReadBuf};
 
 use crate::connections::activity::Activity;
-use crate::connections::arrival::{Accepted, Arrived, Arriving};
-use crate::connections::client::Watched;
+use crate::connections::arrival::{AcceptedConnection, Handshake, ReadyClient};
+use crate::connections::client::WatchedConnection;
 use crate::connections::client_socket::ClientSocket;
 use crate::connections::client_stream::ClientStream;
 use crate::connections::linger;
@@ -31,19 +31,19 @@ use crate::worker::Worker;
 pub(crate) fn serve(
     worker: Rc<Worker>,
     bodies: Rc<Bodies>,
-    accepted: Accepted,
+    accepted: AcceptedConnection,
 ) -> impl Future<Output = ()> {
     let activity = Arc::new(Activity::new(
         Arc::clone(&worker.clock),
         worker.shared.limits.silence,
     ));
-    let watched = Rc::new(Watched::new(Arc::clone(&activity)));
+    let watched = Rc::new(WatchedConnection::new(Arc::clone(&activity)));
     let registration = worker.connections.register(&worker, Rc::clone(&watched));
-    let arriving = Arriving::begin(&worker, activity, accepted);
+    let arriving = Handshake::begin(&worker, activity, accepted);
     async move {
         let arrived = match arriving {
-            Arriving::Done(arrived) => Some(arrived),
-            Arriving::Waits(arrival) => watched.until_end(arrival).await.flatten(),
+            Handshake::Done(arrived) => Some(arrived),
+            Handshake::Waits(arrival) => watched.until_end(arrival).await.flatten(),
         };
         let Some(arrived) = arrived else {
             return;
@@ -64,10 +64,10 @@ pub(crate) fn serve(
 async fn converse(
     worker: Rc<Worker>,
     bodies: Rc<Bodies>,
-    watched: &Watched,
-    arrived: Arrived,
+    watched: &WatchedConnection,
+    arrived: ReadyClient,
 ) -> io::Result<()> {
-    let Arrived {
+    let ReadyClient {
         client,
         mut socket,
         mut read,

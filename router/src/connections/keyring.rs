@@ -16,7 +16,7 @@ use rustls::sign::CertifiedKey;
 
 /// Why a certificate cannot be used. Errors never quote the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-enum Unusable {
+enum UnusableCertificate {
     #[error("the certificate chain is empty or not in PEM format")]
     Chain,
     #[error("the key is not in PEM format, or has an unknown type")]
@@ -111,21 +111,24 @@ impl Keyring {
 fn read(
     certificate: &Certificate,
     provider: &CryptoProvider,
-) -> Result<CertificateWithKey, Unusable> {
+) -> Result<CertificateWithKey, UnusableCertificate> {
     let chain = CertificateDer::pem_slice_iter(certificate.chain.as_bytes())
         .collect::<Result<Vec<_>, _>>()
-        .map_err(|_| Unusable::Chain)?;
-    let first = chain.first().ok_or(Unusable::Chain)?;
-    let (_, parsed) = x509_parser::parse_x509_certificate(first).map_err(|_| Unusable::Chain)?;
+        .map_err(|_| UnusableCertificate::Chain)?;
+    let first = chain.first().ok_or(UnusableCertificate::Chain)?;
+    let (_, parsed) =
+        x509_parser::parse_x509_certificate(first).map_err(|_| UnusableCertificate::Chain)?;
     let ends = parsed.validity().not_after.timestamp();
     let key = PrivateKeyDer::from_pem_slice(certificate.key.reveal().as_bytes())
-        .map_err(|_| Unusable::Key)?;
+        .map_err(|_| UnusableCertificate::Key)?;
     let key = provider
         .key_provider
         .load_private_key(key)
-        .map_err(|_| Unusable::Key)?;
+        .map_err(|_| UnusableCertificate::Key)?;
     let certified = CertifiedKey::new(chain, key);
-    certified.keys_match().map_err(|_| Unusable::OtherKey)?;
+    certified
+        .keys_match()
+        .map_err(|_| UnusableCertificate::OtherKey)?;
     Ok(CertificateWithKey {
         certified: Arc::new(certified),
         ends,

@@ -19,7 +19,7 @@ pub(crate) const HEADER_MAX_BYTES: usize = 4 * 1024;
 
 /// The result of parsing the first bytes of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Look {
+pub(crate) enum ParseOutcome {
     /// Possibly the start of a header.
     Partial,
     /// No header.
@@ -34,24 +34,24 @@ pub(crate) enum Look {
 }
 
 /// Parses the first bytes of a connection.
-pub(crate) fn look(bytes: &[u8]) -> Look {
+pub(crate) fn look(bytes: &[u8]) -> ParseOutcome {
     if let Some(line) = bytes.strip_prefix(TEXT) {
         return look_at_text(line);
     }
     if bytes.starts_with(BINARY) {
-        return look_at_binary(bytes).unwrap_or(Look::Malformed);
+        return look_at_binary(bytes).unwrap_or(ParseOutcome::Malformed);
     }
     match TEXT.starts_with(bytes) || BINARY.starts_with(bytes) {
-        true => Look::Partial,
-        false => Look::Absent,
+        true => ParseOutcome::Partial,
+        false => ParseOutcome::Absent,
     }
 }
 
-fn look_at_text(rest: &[u8]) -> Look {
+fn look_at_text(rest: &[u8]) -> ParseOutcome {
     let Some(end) = rest.iter().position(|byte| *byte == b'\n') else {
         return match rest.len() + TEXT.len() < LINE_MAX_BYTES {
-            true => Look::Partial,
-            false => Look::Malformed,
+            true => ParseOutcome::Partial,
+            false => ParseOutcome::Malformed,
         };
     };
     let length = TEXT.len() + end + 1;
@@ -61,8 +61,8 @@ fn look_at_text(rest: &[u8]) -> Look {
         .and_then(|line| std::str::from_utf8(line).ok())
         .and_then(client_in_text);
     match client {
-        Some(client) => Look::Whole { length, client },
-        None => Look::Malformed,
+        Some(client) => ParseOutcome::Whole { length, client },
+        None => ParseOutcome::Malformed,
     }
 }
 
@@ -93,9 +93,9 @@ fn client_in_text(line: &str) -> Option<Option<SocketAddr>> {
 }
 
 /// `None` if it is malformed.
-fn look_at_binary(bytes: &[u8]) -> Option<Look> {
+fn look_at_binary(bytes: &[u8]) -> Option<ParseOutcome> {
     let Some((fixed, rest)) = bytes.split_first_chunk::<FIXED_BYTES>() else {
-        return Some(Look::Partial);
+        return Some(ParseOutcome::Partial);
     };
     let [.., command, family, high, low] = *fixed;
     let length = usize::from(u16::from_be_bytes([high, low]));
@@ -108,7 +108,7 @@ fn look_at_binary(bytes: &[u8]) -> Option<Look> {
         _ => return None,
     };
     let Some(rest) = rest.get(..length) else {
-        return Some(Look::Partial);
+        return Some(ParseOutcome::Partial);
     };
     let client = match family {
         _ if speaks_for_itself => None,
@@ -119,7 +119,7 @@ fn look_at_binary(bytes: &[u8]) -> Option<Look> {
         _ => return None,
     };
     let length = FIXED_BYTES + length;
-    Some(Look::Whole { length, client })
+    Some(ParseOutcome::Whole { length, client })
 }
 
 /// Parses two addresses of `N` bytes each, then their ports; the client's comes first.

@@ -44,20 +44,20 @@ enum Content {
         incoming: Incoming,
         connection: Option<BackendConnection>,
         has_ended: bool,
-        patience: Option<Patience>,
+        patience: Option<BodyTimeout>,
     },
 }
 
 /// The timeout for a backend that stops sending in the middle of a response.
 #[derive(Debug)]
-struct Patience {
+struct BodyTimeout {
     limit: Duration,
     timer: Pin<Box<Sleep>>,
     /// The body is waiting for the backend, not for the client.
     is_waiting: bool,
 }
 
-impl Patience {
+impl BodyTimeout {
     fn new(limit: Duration) -> Self {
         Self {
             limit,
@@ -104,7 +104,7 @@ impl ResponseBody {
                 incoming,
                 connection: Some(connection),
                 has_ended: false,
-                patience: idle_limit.map(Patience::new),
+                patience: idle_limit.map(BodyTimeout::new),
             },
             record: None,
             failure: None,

@@ -44,18 +44,18 @@ pub(crate) enum ClientBody {
 pub(crate) struct BorrowedBody {
     bodies: Rc<Bodies>,
     number: u64,
-    borrowing: Rc<Borrowing>,
+    borrowing: Rc<BorrowState>,
 }
 
 /// The bodies that one worker has lent to hyper.
 #[derive(Debug, Default)]
 pub(crate) struct Bodies {
-    borrowed: RefCell<HashMap<u64, Rc<Borrowing>>>,
+    borrowed: RefCell<HashMap<u64, Rc<BorrowState>>>,
     next: Cell<u64>,
 }
 
 #[derive(Debug)]
-struct Borrowing {
+struct BorrowState {
     /// `None` after it was reclaimed.
     body: RefCell<Option<ResponseBody>>,
     activity: Arc<Activity>,
@@ -76,7 +76,7 @@ impl ClientBody {
     /// Lends `body` to a client that may have several requests on its connection.
     pub(crate) fn lend(bodies: Rc<Bodies>, activity: Arc<Activity>, body: ResponseBody) -> Self {
         let wait = Cell::new(Some(Wait::begin(&activity)));
-        let borrowing = Rc::new(Borrowing {
+        let borrowing = Rc::new(BorrowState {
             body: RefCell::new(Some(body)),
             activity,
             wait,
@@ -98,7 +98,7 @@ impl ClientBody {
 impl Bodies {
     /// Reclaims the bodies that clients have not read from for `limit` seconds; returns their number.
     pub(crate) fn take_back(&self, now: u32, limit: u32) -> u64 {
-        let stalled: Vec<Rc<Borrowing>> = self
+        let stalled: Vec<Rc<BorrowState>> = self
             .borrowed
             .borrow()
             .values()
@@ -135,7 +135,7 @@ impl Wait {
     }
 }
 
-impl Borrowing {
+impl BorrowState {
     fn is_stalled(&self, now: u32, limit: u32) -> bool {
         let Some(wait) = self.wait.get() else {
             return false;

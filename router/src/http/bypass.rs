@@ -19,7 +19,7 @@ const INTERIM_MAX_BYTES: usize = 64 * 1024;
 
 /// What follows a head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Follows {
+pub(crate) enum BodyFraming {
     /// A body of this length; 0 means that the next head follows.
     Length(u64),
     /// A chunked body.
@@ -28,7 +28,7 @@ pub(crate) enum Follows {
 
 /// The original of a head that was replaced for hyper.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Meaning {
+pub(crate) enum OriginalHead {
     /// The path and query as the client wrote them. They start with a slash and contain no spaces or control
     /// characters.
     Target(Bytes),
@@ -48,17 +48,17 @@ pub(crate) struct Bypass {
     may_be_tunnel: AtomicBool,
     /// `meaning` is set.
     has_meaning: AtomicBool,
-    meaning: Mutex<Option<Meaning>>,
+    meaning: Mutex<Option<OriginalHead>>,
     /// `outward` has something to do.
     has_outward: AtomicBool,
-    outward: Mutex<Outward>,
+    outward: Mutex<PendingOutput>,
     /// The socket, if its client is still sending after the last response.
     rest: Mutex<Option<Socket>>,
 }
 
 /// Output that waits for the client's stream.
 #[derive(Debug, Default)]
-struct Outward {
+struct PendingOutput {
     /// Heads of interim responses.
     interim: Vec<u8>,
     waiter: Waiter,
@@ -90,22 +90,22 @@ impl Default for Bypass {
 
 impl Bypass {
     /// Records what follows the head that the handler was called with.
-    pub(crate) fn set_follows(&self, follows: Follows) {
+    pub(crate) fn set_follows(&self, follows: BodyFraming) {
         let number = match follows {
-            Follows::Length(length) => length.min(CHUNKS - 1),
-            Follows::Chunks => CHUNKS,
+            BodyFraming::Length(length) => length.min(CHUNKS - 1),
+            BodyFraming::Chunks => CHUNKS,
         };
         self.follows.store(number, Ordering::Relaxed);
     }
 
     /// `None` if the handler was not called since the last read.
-    pub(crate) fn take_follows(&self) -> Option<Follows> {
+    pub(crate) fn take_follows(&self) -> Option<BodyFraming> {
         let number = self.follows.load(Ordering::Relaxed);
         self.follows.store(UNSAID, Ordering::Relaxed);
         match number {
             UNSAID => None,
-            CHUNKS => Some(Follows::Chunks),
-            length => Some(Follows::Length(length)),
+            CHUNKS => Some(BodyFraming::Chunks),
+            length => Some(BodyFraming::Length(length)),
         }
     }
 
@@ -119,14 +119,14 @@ impl Bypass {
     }
 
     /// Sets the original of the head that hyper reads next.
-    pub(crate) fn set_meaning(&self, meaning: Option<Meaning>) {
+    pub(crate) fn set_meaning(&self, meaning: Option<OriginalHead>) {
         if meaning.is_some() {
             *lock(&self.meaning) = meaning;
             self.has_meaning.store(true, Ordering::Relaxed);
         }
     }
 
-    pub(crate) fn take_meaning(&self) -> Option<Meaning> {
+    pub(crate) fn take_meaning(&self) -> Option<OriginalHead> {
         if !self.has_meaning.load(Ordering::Relaxed) {
             return None;
         }

@@ -17,9 +17,9 @@ use std::io;
 
 use tokio::io::ReadBuf;
 
-use crate::http::bypass::{Bypass, Follows, Meaning};
+use crate::http::bypass::{BodyFraming, Bypass, OriginalHead};
 use chunks::Chunks;
-use head::{Look, StandIn};
+use head::{ParseOutcome, StandIn};
 
 pub(crate) use head::{HEAD_MAX_BYTES, LINES_MAX, may_have_ended};
 
@@ -114,9 +114,9 @@ impl Intake {
             let admitted = self.admit(&held, bypass);
             self.held = held;
             match admitted? {
-                Admitted::First(0) => self.seen = self.held.len(),
-                Admitted::First(length) => self.release(length),
-                Admitted::Instead(stand_in) => self.replace(stand_in),
+                AdmittedBytes::First(0) => self.seen = self.held.len(),
+                AdmittedBytes::First(length) => self.release(length),
+                AdmittedBytes::Instead(stand_in) => self.replace(stand_in),
             }
         }
         let length = self.released.min(buffer.remaining());
@@ -136,12 +136,12 @@ impl Intake {
     /// Like [`give`](Self::give).
     pub(crate) fn pass(&mut self, read: &[u8], bypass: &Bypass) -> io::Result<usize> {
         match self.admit(read, bypass)? {
-            Admitted::First(length) => {
+            AdmittedBytes::First(length) => {
                 self.held.extend_from_slice(&read[length..]);
                 self.seen = if length == 0 { self.held.len() } else { 0 };
                 Ok(length)
             }
-            Admitted::Instead(stand_in) => {
+            AdmittedBytes::Instead(stand_in) => {
                 self.held.extend_from_slice(read);
                 self.replace(stand_in);
                 Ok(0)
@@ -174,7 +174,7 @@ impl Intake {
     }
 
     /// Decides which of the next bytes go to hyper.
-    fn admit(&mut self, bytes: &[u8], bypass: &Bypass) -> io::Result<Admitted> {
+    fn admit(&mut self, bytes: &[u8], bypass: &Bypass) -> io::Result<AdmittedBytes> {
         self.settle(bypass)?;
         let length = match &mut self.place {
             StreamPosition::Head => return Ok(self.admit_head(bytes, bypass)),
@@ -197,35 +197,35 @@ impl Intake {
             StreamPosition::Anywhere => bytes.len(),
             StreamPosition::Behind | StreamPosition::Over => 0,
         };
-        Ok(Admitted::First(length))
+        Ok(AdmittedBytes::First(length))
     }
 
-    fn admit_head(&mut self, bytes: &[u8], bypass: &Bypass) -> Admitted {
+    fn admit_head(&mut self, bytes: &[u8], bypass: &Bypass) -> AdmittedBytes {
         if bypass.may_be_tunnel() {
             self.place = StreamPosition::Anywhere;
-            return Admitted::First(bytes.len());
+            return AdmittedBytes::First(bytes.len());
         }
         let has_more = self.seen == 0
             || bytes.len() >= HEAD_MAX_BYTES
             || head::has_first_line(bytes, self.seen)
             || may_have_ended(bytes, self.seen);
         if !has_more {
-            return Admitted::First(0);
+            return AdmittedBytes::First(0);
         }
         match head::look(bytes) {
-            Look::Partial => Admitted::First(0),
-            Look::Plain(length) => {
+            ParseOutcome::Partial => AdmittedBytes::First(0),
+            ParseOutcome::Plain(length) => {
                 self.place = StreamPosition::Behind;
-                Admitted::First(length)
+                AdmittedBytes::First(length)
             }
-            Look::Other(mut stand_in) => {
+            ParseOutcome::Other(mut stand_in) => {
                 let meaning = stand_in.meaning.take();
                 self.place = match meaning {
-                    Some(Meaning::Refused(_)) => StreamPosition::Over,
-                    Some(Meaning::Target(_)) | None => StreamPosition::Behind,
+                    Some(OriginalHead::Refused(_)) => StreamPosition::Over,
+                    Some(OriginalHead::Target(_)) | None => StreamPosition::Behind,
                 };
                 bypass.set_meaning(meaning);
-                Admitted::Instead(stand_in)
+                AdmittedBytes::Instead(stand_in)
             }
         }
     }
@@ -236,9 +236,9 @@ impl Intake {
             return Ok(());
         }
         self.place = match bypass.take_follows() {
-            Some(Follows::Length(0)) => StreamPosition::Head,
-            Some(Follows::Length(length)) => StreamPosition::Length(length),
-            Some(Follows::Chunks) => StreamPosition::Chunked(Chunks::BEGUN),
+            Some(BodyFraming::Length(0)) => StreamPosition::Head,
+            Some(BodyFraming::Length(length)) => StreamPosition::Length(length),
+            Some(BodyFraming::Chunks) => StreamPosition::Chunked(Chunks::BEGUN),
             None => return Err(io::Error::from(io::ErrorKind::InvalidData)),
         };
         Ok(())
@@ -247,7 +247,7 @@ impl Intake {
 
 /// What hyper may read next.
 #[derive(Debug)]
-enum Admitted {
+enum AdmittedBytes {
     /// This many bytes from the start; 0 if more must arrive first.
     First(usize),
     /// A replacement for them.

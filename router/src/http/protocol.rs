@@ -13,7 +13,7 @@ use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 
-use crate::connections::client::{Client, ConnectionOrder, Watched};
+use crate::connections::client::{Client, ConnectionOrder, WatchedConnection};
 use crate::connections::client_socket::ClientSocket;
 use crate::connections::client_stream::ClientStream;
 use crate::http::borrowed::{Bodies, ClientBody};
@@ -65,11 +65,11 @@ impl Requests {
         proxy::serve(worker, client, &self.bodies, request)
     }
 
-    /// Serves HTTP/1; returns the socket when the connection [rests](Watched::may_rest).
+    /// Serves HTTP/1; returns the socket when the connection [rests](WatchedConnection::may_rest).
     pub(crate) async fn serve_http_1(
         self,
         stream: ClientStream,
-        watched: &Watched,
+        watched: &WatchedConnection,
     ) -> Option<ClientSocket> {
         let remote = self.client.remote;
         let service = service_fn(move |request| self.answer(request));
@@ -86,7 +86,7 @@ impl Requests {
     }
 
     /// Serves HTTP/2 until the connection ends.
-    pub(crate) async fn serve_http_2(self, stream: ClientStream, watched: &Watched) {
+    pub(crate) async fn serve_http_2(self, stream: ClientStream, watched: &WatchedConnection) {
         let remote = self.client.remote;
         let service = service_fn(move |request| self.answer(request));
         let mut builder = http2::Builder::new(LocalExecutor);
@@ -109,7 +109,7 @@ impl Requests {
 async fn attend<C: Future<Output = hyper::Result<()>>>(
     mut connection: Pin<&mut C>,
     finish: impl Fn(Pin<&mut C>),
-    watched: &Watched,
+    watched: &WatchedConnection,
     remote: SocketAddr,
 ) -> Outcome {
     let mut is_finishing = false;

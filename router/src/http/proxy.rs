@@ -32,11 +32,11 @@ use crate::http::headers;
 use crate::http::record::Record;
 use crate::http::refusal::Refusal;
 use crate::upstream::backend::Backend;
-use crate::upstream::exchange::{BackendConnection, SendFailure, Sent, Waited};
+use crate::upstream::exchange::{BackendConnection, SendFailure, Sent, WaitOutcome};
 use crate::worker::Worker;
-use backends::{Chosen, Failed, Purpose};
+use backends::{ChosenBackend, FailedAttempts, Purpose};
 use outgoing::Outgoing;
-use prepared::Prepared;
+use prepared::PreparedRequest;
 use tunnel::Tunnel;
 
 /// Retries after the first attempt. Two are enough to hide one dead backend and one stale connection, or two backends
@@ -57,7 +57,7 @@ pub(crate) fn serve(
     let http2_bodies = (request.version() == Version::HTTP_2).then(|| Rc::clone(bodies));
     let mut record = Record::begin(&worker, &client, &request);
     let is_health_question = answer::is_health_question(request.method(), request.uri());
-    let mut prepared = Prepared::new(&worker, &client, &mut record, request);
+    let mut prepared = PreparedRequest::new(&worker, &client, &mut record, request);
     let own = match &prepared {
         Ok(prepared) => own::answer(&worker, &client, &mut record, prepared),
         Err(_) => None,
@@ -137,7 +137,7 @@ type Settled = (Response<ResponseBody>, Option<Tunnel>);
 fn settle(
     answer: BackendResponse,
     record: &Record,
-    prepared: &mut Result<Prepared, Refusal>,
+    prepared: &mut Result<PreparedRequest, Refusal>,
 ) -> Result<Settled, Refusal> {
     let prepared = match prepared {
         Ok(prepared) => prepared,
@@ -173,9 +173,9 @@ struct BackendResponse {
 async fn exchange(
     worker: &Rc<Worker>,
     record: &mut Record,
-    prepared: &mut Prepared,
+    prepared: &mut PreparedRequest,
 ) -> Result<BackendResponse, Refusal> {
-    let mut failed = Failed::default();
+    let mut failed = FailedAttempts::default();
     let mut last = None;
     for retries in 0..=RETRIES_MAX {
         if retries > 0 {
@@ -187,8 +187,8 @@ async fn exchange(
             // If no other backend is left, report why the last one failed.
             Err(refusal) => return Err(last.unwrap_or(refusal)),
         };
-        if let Some(word) = record.word() {
-            prepared.outgoing.show(word.clone());
+        if let Some(proxy_secret) = record.proxy_secret() {
+            prepared.outgoing.add_proxy_secret(proxy_secret.clone());
         }
         match attempt(worker, record, &chosen, prepared, &mut failed).await {
             Ok(answer) => return Ok(answer),
@@ -210,11 +210,11 @@ enum Attempt {
 async fn attempt(
     worker: &Rc<Worker>,
     record: &mut Record,
-    chosen: &Chosen,
-    prepared: &mut Prepared,
-    failed: &mut Failed,
+    chosen: &ChosenBackend,
+    prepared: &mut PreparedRequest,
+    failed: &mut FailedAttempts,
 ) -> Result<BackendResponse, Attempt> {
-    let Chosen { backend, at, .. } = chosen;
+    let ChosenBackend { backend, at, .. } = chosen;
     let purpose = prepared.purpose();
     let outgoing = &mut prepared.outgoing;
     let idle = match purpose {
@@ -256,14 +256,14 @@ async fn attempt(
 /// Sends a request and waits for the head of its response, as long as the backend may be alive.
 async fn send(
     worker: &Rc<Worker>,
-    Chosen {
+    ChosenBackend {
         backend,
         at,
         answer_limit,
-    }: &Chosen,
+    }: &ChosenBackend,
     outgoing: &mut Outgoing,
     connection: &mut BackendConnection,
-    failed: &mut Failed,
+    failed: &mut FailedAttempts,
 ) -> Result<Sent, Attempt> {
     let is_replayable = outgoing.is_replayable;
     let doubts = || {
@@ -276,13 +276,13 @@ async fn send(
     let mut waited = sending.as_mut().await;
     loop {
         waited = match waited {
-            Waited::Sent(sent) => return Ok(sent),
-            Waited::Over if outgoing.awaits_client() => {
+            WaitOutcome::Sent(sent) => return Ok(sent),
+            WaitOutcome::Over if outgoing.awaits_client() => {
                 return Err(Attempt::Final(Refusal::BadBody));
             }
-            Waited::Over => return Err(Attempt::Final(Refusal::BackendTimeout)),
+            WaitOutcome::Over => return Err(Attempt::Final(Refusal::BackendTimeout)),
             // Boxed, like every rare wait, because each connection reserves room for this future.
-            Waited::Doubted => tokio::select! {
+            WaitOutcome::Doubted => tokio::select! {
                 biased;
                 waited = sending.as_mut() => waited,
                 has_vanished = Box::pin(backends::has_vanished(worker, backend)) => {
@@ -297,7 +297,7 @@ async fn send(
 }
 
 /// Abandons a backend that has vanished; only for repeatable requests.
-fn give_up(backend: &Backend, failed: &mut Failed) -> Attempt {
+fn give_up(backend: &Backend, failed: &mut FailedAttempts) -> Attempt {
     tracing::debug!(instance = backend.instance.0, address = %backend.address, "a backend vanished during a request");
     failed.exclude(backend);
     match std::mem::replace(&mut failed.was_sent, true) {
@@ -307,7 +307,11 @@ fn give_up(backend: &Backend, failed: &mut Failed) -> Attempt {
 }
 
 /// Decides whether a request that got no response may be sent again.
-fn judge(outgoing: &mut Outgoing, mut failure: SendFailure, failed: &mut Failed) -> Attempt {
+fn judge(
+    outgoing: &mut Outgoing,
+    mut failure: SendFailure,
+    failed: &mut FailedAttempts,
+) -> Attempt {
     let unsent = failure.take_message();
     let was_sent_before = unsent.is_none() && std::mem::replace(&mut failed.was_sent, true);
     let error = failure.error();

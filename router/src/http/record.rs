@@ -15,7 +15,7 @@ use crate::http::refusal::Refusal;
 use crate::http::upload::{Progress, Upload};
 use crate::statistics::RouteStatistics;
 use crate::statistics::access_log::Line;
-use crate::statistics::tally::Ended;
+use crate::statistics::tally::FinishedRequest;
 use crate::upstream::backend::Backend;
 use crate::upstream::exchange::BackendConnection;
 use crate::upstream::in_flight::InFlight;
@@ -155,8 +155,8 @@ impl Record {
     }
 
     /// The secret for the local API proxy, if the request goes there.
-    pub(crate) fn word(&self) -> Option<&HeaderValue> {
-        self.in_flight.as_ref()?.route().word.as_ref()
+    pub(crate) fn proxy_secret(&self) -> Option<&HeaderValue> {
+        self.in_flight.as_ref()?.route().proxy_secret.as_ref()
     }
 
     /// The timeout for the head of the chosen backend's response.
@@ -261,7 +261,7 @@ impl Record {
             None => self.failed.as_ref(),
         };
         let tallies = backend.map_or(&statistics.unplaced, |backend| &backend.tallies);
-        let ended = Ended {
+        let ended = FinishedRequest {
             took: match status {
                 // The life of a tunnel says nothing about speed, so only the time until the 101 is counted.
                 StatusCode::SWITCHING_PROTOCOLS => self.upstream.unwrap_or(duration),

@@ -90,11 +90,11 @@ fn write_all(mut file: LogFile, queue: &Receiver<Entry>) {
 #[derive(Debug)]
 pub(crate) struct Lines {
     log: AccessLog,
-    gathered: RefCell<Gathered>,
+    gathered: RefCell<LineBuffer>,
 }
 
 #[derive(Debug)]
-struct Gathered {
+struct LineBuffer {
     bytes: Vec<u8>,
     count: u64,
     clock: line::Clock,
@@ -104,7 +104,7 @@ struct Gathered {
 
 impl Lines {
     pub(crate) fn new(log: AccessLog) -> Self {
-        let gathered = Gathered {
+        let gathered = LineBuffer {
             bytes: Vec::new(),
             count: 0,
             clock: line::Clock::default(),
@@ -119,7 +119,7 @@ impl Lines {
     /// Adds a line; `now` decides whether the batch is due.
     pub(crate) fn add(&self, line: &Line<'_>, now: Instant) {
         let mut gathered = self.gathered.borrow_mut();
-        let Gathered { bytes, clock, .. } = &mut *gathered;
+        let LineBuffer { bytes, clock, .. } = &mut *gathered;
         line.write(clock, bytes);
         gathered.count += 1;
         let is_seldom = gathered
@@ -138,7 +138,7 @@ impl Lines {
         }
     }
 
-    fn hand_over(&self, gathered: &mut Gathered, now: Instant) {
+    fn hand_over(&self, gathered: &mut LineBuffer, now: Instant) {
         gathered.handed_over = Some(now);
         let room = Vec::with_capacity(gathered.bytes.len());
         let lines = std::mem::replace(&mut gathered.bytes, room);

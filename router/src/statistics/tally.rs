@@ -14,7 +14,7 @@ use common::statistics::{Amount, BUCKETS, Counters, Latency, Subject, bucket};
 
 /// A request that has ended.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ended {
+pub(crate) struct FinishedRequest {
     /// The time from its head to the end of its response, or to the response's head if a tunnel followed.
     pub(crate) took: Duration,
     /// The application failed.
@@ -69,7 +69,7 @@ impl Tallies {
     }
 
     /// Counts a request that `worker` has handled.
-    pub(crate) fn count(&self, worker: usize, ended: Ended) {
+    pub(crate) fn count(&self, worker: usize, ended: FinishedRequest) {
         let tally = self.workers[worker].get_or_init(|| Arc::new(Tally::new(self.subject.clone())));
         tally.add(ended);
         // Sequentially consistent with `take`: either `take` reads what was just added, or the copy is sent again.
@@ -117,7 +117,7 @@ impl Tally {
         }
     }
 
-    fn add(&self, ended: Ended) {
+    fn add(&self, ended: FinishedRequest) {
         let counts = [
             (&self.errors, u64::from(ended.is_error)),
             (&self.bytes_in, ended.bytes_in),
@@ -156,7 +156,7 @@ mod tests {
 
     use super::*;
 
-    const ENDED: Ended = Ended {
+    const ENDED: FinishedRequest = FinishedRequest {
         took: Duration::from_millis(5),
         is_error: false,
         bytes_in: 10,
@@ -186,7 +186,7 @@ mod tests {
         tallies.count(0, ENDED);
         tallies.count(1, ENDED);
         let is_error = true;
-        tallies.count(1, Ended { is_error, ..ENDED });
+        tallies.count(1, FinishedRequest { is_error, ..ENDED });
         drop(tallies);
         Tallies::new(subject(0), 1, told).count(0, ENDED);
 

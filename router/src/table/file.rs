@@ -30,7 +30,7 @@ pub(crate) struct SaveError {
 }
 
 #[derive(Serialize)]
-struct Written<'table> {
+struct SerializedTable<'table> {
     format: u32,
     table: &'table RoutingTable,
 }
@@ -162,7 +162,7 @@ fn load(path: &Path) -> Option<RoutingTable> {
 }
 
 fn encode(table: &RoutingTable) -> std::io::Result<Vec<u8>> {
-    Ok(serde_json::to_vec(&Written {
+    Ok(serde_json::to_vec(&SerializedTable {
         format: FORMAT,
         table,
     })?)

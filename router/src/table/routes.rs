@@ -15,9 +15,9 @@ use common::time::Span;
 use http::HeaderValue;
 use tokio::sync::Notify;
 
-use crate::config::Door;
+use crate::config::ApiProxy;
 use crate::statistics::tally::{Tallies, TallySender};
-use crate::statistics::{Former, RouteLabels, RouteStatistics};
+use crate::statistics::{RetiredCounters, RouteLabels, RouteStatistics};
 use crate::upstream::backend::Backend;
 
 /// The timeout for the API. It checks everything that is pushed before it starts to respond.
@@ -38,7 +38,7 @@ pub(crate) struct CompiledRoute {
     /// The `Strict-Transport-Security` header, if the application wants one.
     pub(crate) hsts: Option<HeaderValue>,
     /// The secret for the local API proxy.
-    pub(crate) word: Option<HeaderValue>,
+    pub(crate) proxy_secret: Option<HeaderValue>,
 }
 
 /// A complete routing table, ready to be searched.
@@ -100,7 +100,7 @@ fn hsts(span: Span) -> HeaderValue {
 }
 
 /// The route to the API, in the form of an application's route with ID 0.
-fn to_api(door: SocketAddr) -> Route {
+fn to_api(api_proxy: SocketAddr) -> Route {
     Route {
         application: ApplicationId(0),
         application_name: API_LABEL.to_owned(),
@@ -109,7 +109,7 @@ fn to_api(door: SocketAddr) -> Route {
         backends: vec![common::routing_table::Backend {
             instance: InstanceId(0),
             version: VersionNumber(0),
-            address: door,
+            address: api_proxy,
         }],
         hold: false,
         lacks_data: false,
@@ -130,12 +130,12 @@ pub(crate) struct Registry {
     told: TallySender,
     backends: HashMap<(InstanceId, SocketAddr), KnownBackend>,
     statistics: HashMap<(ApplicationId, InstanceTypeName), Arc<RouteStatistics>>,
-    former: Former,
+    former: RetiredCounters,
     free_slots: Vec<usize>,
     slots: usize,
     numbers: u64,
     /// The local API proxy.
-    door: Option<Door>,
+    api_proxy: Option<ApiProxy>,
 }
 
 #[derive(Debug)]
@@ -153,17 +153,17 @@ impl Registry {
             told,
             backends: HashMap::new(),
             statistics: HashMap::new(),
-            former: Former::default(),
+            former: RetiredCounters::default(),
             free_slots: Vec::new(),
             slots: 0,
             numbers: 0,
-            door: None,
+            api_proxy: None,
         }
     }
 
     /// Adds a route to the API to all tables that are compiled from now on.
-    pub(crate) fn open_door(&mut self, door: Option<Door>) {
-        self.door = door;
+    pub(crate) fn set_api_proxy(&mut self, api_proxy: Option<ApiProxy>) {
+        self.api_proxy = api_proxy;
     }
 
     /// Compiles `table`, and marks the backends that it does not name as leaving.
@@ -189,10 +189,12 @@ impl Registry {
                 None => compiled.exact.insert(pattern.as_str().into(), route),
             };
         }
-        let door = table.api.as_ref().zip(self.door.clone());
-        if let Some((host, door)) = door.filter(|(host, _)| !table.routes.contains_key(*host)) {
-            let mut route = self.compile_route(&to_api(door.address), &mut statistics);
-            route.word = HeaderValue::from_str(door.word.reveal()).ok();
+        let api_proxy = table.api.as_ref().zip(self.api_proxy.clone());
+        if let Some((host, api_proxy)) =
+            api_proxy.filter(|(host, _)| !table.routes.contains_key(*host))
+        {
+            let mut route = self.compile_route(&to_api(api_proxy.address), &mut statistics);
+            route.proxy_secret = HeaderValue::from_str(api_proxy.secret.reveal()).ok();
             compiled.exact.insert(host.as_str().into(), Arc::new(route));
         }
         let before = std::mem::replace(&mut self.statistics, statistics);
@@ -238,7 +240,7 @@ impl Registry {
             statistics: Arc::clone(counters),
             redirects: route.https.redirect,
             hsts: route.https.hsts.map(hsts),
-            word: None,
+            proxy_secret: None,
         }
     }
 

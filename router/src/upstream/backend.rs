@@ -12,7 +12,7 @@ use common::id::{InstanceId, VersionNumber};
 use tokio::sync::Notify;
 
 use crate::statistics::tally::Tallies;
-use crate::upstream::reach::Reach;
+use crate::upstream::reach::Reachability;
 
 /// One instance at one address.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub(crate) struct Backend {
     pub(crate) version: VersionNumber,
     pub(crate) address: SocketAddr,
     /// Whether the backend accepts connections.
-    pub(crate) reach: Reach,
+    pub(crate) reach: Reachability,
     /// Request counts for the node's statistics.
     pub(crate) tallies: Tallies,
     in_flight: AtomicU64,
@@ -48,7 +48,7 @@ impl Backend {
             instance: source.instance,
             version: source.version,
             address: source.address,
-            reach: Reach::default(),
+            reach: Reachability::default(),
             tallies,
             in_flight: AtomicU64::new(0),
             is_leaving: AtomicBool::new(false),

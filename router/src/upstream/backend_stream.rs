@@ -15,12 +15,12 @@ use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-use crate::connections::gather::Gathering;
+use crate::connections::coalescing::CoalescingSocket;
 use crate::http::intake::{HEAD_MAX_BYTES, may_have_ended};
 
 /// Shared state between a connection's user and its stream, which hyper does not see.
 #[derive(Debug, Default)]
-pub(crate) struct Notes {
+pub(crate) struct StreamState {
     /// `target` contains the next request's target.
     has_target: AtomicBool,
     target: Mutex<Option<Bytes>>,
@@ -30,7 +30,7 @@ pub(crate) struct Notes {
     is_last: AtomicBool,
 }
 
-impl Notes {
+impl StreamState {
     /// Announces that a request is written next, with this target instead of hyper's.
     pub(crate) fn request(&self, target: Option<Bytes>) {
         self.is_answer_next.store(true, Ordering::Relaxed);
@@ -69,8 +69,8 @@ impl Notes {
 /// A backend's socket.
 #[derive(Debug)]
 pub(crate) struct BackendStream {
-    stream: Gathering<TcpStream>,
-    notes: Arc<Notes>,
+    stream: CoalescingSocket<TcpStream>,
+    notes: Arc<StreamState>,
     /// The unwritten rest of a head that was changed after hyper wrote it.
     head: Vec<u8>,
     /// The start of a response that is withheld from hyper for now.
@@ -82,9 +82,9 @@ pub(crate) struct BackendStream {
 }
 
 impl BackendStream {
-    pub(crate) fn new(stream: TcpStream, notes: Arc<Notes>) -> Self {
+    pub(crate) fn new(stream: TcpStream, notes: Arc<StreamState>) -> Self {
         Self {
-            stream: Gathering(stream),
+            stream: CoalescingSocket(stream),
             notes,
             head: Vec::new(),
             held: Vec::new(),
@@ -94,7 +94,7 @@ impl BackendStream {
     }
 
     /// A stream that may become a tunnel, where failed writes are errors.
-    pub(crate) fn for_upgrade(stream: TcpStream, notes: Arc<Notes>) -> Self {
+    pub(crate) fn for_upgrade(stream: TcpStream, notes: Arc<StreamState>) -> Self {
         Self {
             may_be_tunnel: true,
             ..Self::new(stream, notes)

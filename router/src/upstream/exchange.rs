@@ -26,7 +26,7 @@ use tokio::time::{Instant, Sleep};
 use crate::connections::activity::BODY_LIMIT_SECONDS;
 use crate::http::intake::{HEAD_MAX_BYTES, LINES_MAX};
 use crate::http::upload::{Progress, RequestBody, Upload};
-use crate::upstream::backend_stream::{BackendStream, Notes};
+use crate::upstream::backend_stream::{BackendStream, StreamState};
 
 /// How often a request without a response checks whether its backend is still trusted. Longer than the check that
 /// follows, and short compared to a client's patience.
@@ -43,7 +43,7 @@ pub(crate) type SendFailure = hyper::client::conn::TrySendError<Request<RequestB
 pub(crate) struct BackendConnection {
     sender: SendRequest<RequestBody>,
     driver: Driver,
-    notes: Arc<Notes>,
+    notes: Arc<StreamState>,
 }
 
 enum Driver {
@@ -71,7 +71,7 @@ impl fmt::Debug for BackendConnection {
 impl BackendConnection {
     /// Starts HTTP/1.1 on a new connection.
     pub(crate) async fn over(stream: TcpStream) -> Result<Self, hyper::Error> {
-        let notes = Arc::new(Notes::default());
+        let notes = Arc::new(StreamState::default());
         let stream = BackendStream::new(stream, Arc::clone(&notes));
         let (sender, connection) = builder().handshake(TokioIo::new(stream)).await?;
         Ok(Self {
@@ -83,7 +83,7 @@ impl BackendConnection {
 
     /// Starts HTTP/1.1 on a new connection that may become a tunnel.
     pub(crate) async fn over_for_upgrade(stream: TcpStream) -> Result<Self, hyper::Error> {
-        let notes = Arc::new(Notes::default());
+        let notes = Arc::new(StreamState::default());
         let stream = BackendStream::for_upgrade(stream, Arc::clone(&notes));
         let (sender, connection) = builder().handshake(TokioIo::new(stream)).await?;
         tokio::task::spawn_local(async move {
@@ -125,9 +125,9 @@ impl BackendConnection {
         limit: Duration,
         upload: Option<Rc<Upload>>,
         doubts: D,
-    ) -> Sending<'_, impl Future<Output = Sent>, D> {
+    ) -> SendFuture<'_, impl Future<Output = Sent>, D> {
         let chosen = Instant::from(chosen);
-        Sending {
+        SendFuture {
             // Only `drive` can produce the response, so this future needs no waker. It must run unconstrained: if
             // Tokio's budget made it return early, nothing would wake it again.
             response: unconstrained(self.sender.try_send_request(request)),
@@ -193,7 +193,7 @@ pub(crate) type Sent = Result<Response<Incoming>, SendFailure>;
     clippy::large_enum_variant,
     reason = "a response is what nearly every request waits for, and boxing it would cost each"
 )]
-pub(crate) enum Waited {
+pub(crate) enum WaitOutcome {
     /// The head of the response arrived, or the connection ended.
     Sent(Sent),
     /// The backend's timeout has expired, or the client's if its upload is awaited.
@@ -204,7 +204,7 @@ pub(crate) enum Waited {
 
 pin_project! {
     /// A request in progress. Written by hand, because an `async fn` would store the request twice.
-    pub(crate) struct Sending<'connection, R, D> {
+    pub(crate) struct SendFuture<'connection, R, D> {
         #[pin]
         response: Unconstrained<R>,
         driver: &'connection mut Driver,
@@ -218,14 +218,14 @@ pin_project! {
     }
 }
 
-impl<R, D> Future for Sending<'_, R, D>
+impl<R, D> Future for SendFuture<'_, R, D>
 where
     R: Future<Output = Sent>,
     D: Fn() -> bool,
 {
-    type Output = Waited;
+    type Output = WaitOutcome;
 
-    fn poll(self: Pin<&mut Self>, ctx: &mut Context<'_>) -> Poll<Waited> {
+    fn poll(self: Pin<&mut Self>, ctx: &mut Context<'_>) -> Poll<WaitOutcome> {
         let mut this = self.project();
         this.driver.drive(ctx);
         let polled = match this.driver {
@@ -235,7 +235,7 @@ where
             Driver::Task => this.response.poll(ctx),
         };
         if let Poll::Ready(sent) = polled {
-            return Poll::Ready(Waited::Sent(sent));
+            return Poll::Ready(WaitOutcome::Sent(sent));
         }
         if let Some(upload) = this.upload
             && *this.progress != upload.progress.get()
@@ -252,12 +252,12 @@ where
         while this.timer.as_mut().poll(ctx).is_ready() {
             let now = Instant::now();
             if now >= *this.deadline {
-                return Poll::Ready(Waited::Over);
+                return Poll::Ready(WaitOutcome::Over);
             }
             let next = (now + LOOK_INTERVAL).min(*this.deadline);
             this.timer.as_mut().reset(next);
             if (this.doubts)() {
-                return Poll::Ready(Waited::Doubted);
+                return Poll::Ready(WaitOutcome::Doubted);
             }
         }
         Poll::Pending

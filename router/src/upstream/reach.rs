@@ -3,7 +3,7 @@
 //! A heart sees whether an application listens, but not whether a firewall or a wrong address blocks its requests.
 //! Workers notice that when they connect, and then all workers prefer other backends. Routers that send no requests to
 //! a backend know nothing about it, so when another router reports a problem, pacemakers ask them to check
-//! ([`Reach::look`]). Reports contain the results.
+//! ([`Reachability::look`]). Reports contain the results.
 
 use std::io;
 use std::net::SocketAddr;
@@ -31,7 +31,7 @@ const TOLD_FOR: Duration = Duration::from_secs(5);
 
 /// Whether one backend is reachable.
 #[derive(Debug, Default)]
-pub(crate) struct Reach {
+pub(crate) struct Reachability {
     /// Read for every request, and therefore outside the lock.
     is_failing: AtomicBool,
     /// False for nearly every backend; then reports skip it.
@@ -42,21 +42,21 @@ pub(crate) struct Reach {
 #[derive(Debug, Default)]
 struct BackendReach {
     /// Set while workers cannot connect.
-    failing: Option<Failing>,
+    failing: Option<FailureStreak>,
     /// When it was last checked because of a slow response.
     looked_at: Option<Instant>,
     /// When the last requested check ended, and its result.
-    looked: Option<(Instant, Option<Failing>)>,
+    looked: Option<(Instant, Option<FailureStreak>)>,
 }
 
 /// A series of connection attempts that have all failed in the same way.
 #[derive(Clone, Copy, Debug)]
-struct Failing {
+struct FailureStreak {
     since: Instant,
     is_refusing: bool,
 }
 
-impl Failing {
+impl FailureStreak {
     /// Adds a failed attempt that started at `begun`.
     fn go_on(before: Option<Self>, begun: Instant, is_refusing: bool) -> Self {
         before
@@ -77,7 +77,7 @@ impl Failing {
     }
 }
 
-impl Reach {
+impl Reachability {
     /// True while a worker cannot connect; other backends are preferred then.
     pub(crate) fn is_failing(&self) -> bool {
         self.is_failing.load(Ordering::Relaxed)
@@ -86,7 +86,7 @@ impl Reach {
     /// Records a failed connection attempt that started at `begun`.
     pub(crate) fn fail(&self, begun: Instant, is_refusing: bool) {
         let mut known = self.known();
-        known.failing = Some(Failing::go_on(known.failing, begun, is_refusing));
+        known.failing = Some(FailureStreak::go_on(known.failing, begun, is_refusing));
         self.is_failing.store(true, Ordering::Relaxed);
         self.is_notable.store(true, Ordering::Relaxed);
     }
@@ -127,7 +127,8 @@ impl Reach {
         };
         let mut known = self.known();
         let before = known.looked.and_then(|(_, failing)| failing);
-        let failing = is_refusing.map(|is_refusing| Failing::go_on(before, begun, is_refusing));
+        let failing =
+            is_refusing.map(|is_refusing| FailureStreak::go_on(before, begun, is_refusing));
         known.looked = Some((Instant::now(), failing));
         self.is_notable.store(true, Ordering::Relaxed);
     }
@@ -189,7 +190,7 @@ mod tests {
 
     #[test]
     fn only_what_fails_for_a_while_is_said() {
-        let reach = Reach::default();
+        let reach = Reachability::default();
         let begin = Instant::now();
         let after = |time| begin + time;
         assert_eq!(reach.verdict(begin), None);
@@ -211,13 +212,13 @@ mod tests {
 
     #[test]
     fn answers_are_told_for_a_while() {
-        let reach = Reach::default();
+        let reach = Reachability::default();
         let now = Instant::now();
         reach.is_notable.store(true, Ordering::Relaxed);
         reach.known().looked = Some((now, None));
         assert_eq!(reach.verdict(now), Some(true));
 
-        let failing = Failing::go_on(None, now, false);
+        let failing = FailureStreak::go_on(None, now, false);
         reach.known().looked = Some((now, Some(failing)));
         assert_eq!(reach.verdict(now), Some(false));
         assert!(!reach.is_failing(), "workers find out by themselves");

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use crate::dev::data_directory::{Addresses, DataDirectory, Secrets};
 use crate::dev::{Settings, ports};
 use crate::error::{Error, Reason};
-use crate::http::{Machine, Port, door};
+use crate::http::{Machine, Port, api_proxy};
 use crate::plan::machine_name;
 use crate::roles::Roles;
 use crate::start::Starter;
@@ -215,7 +215,7 @@ impl Start<'_> {
         config.token_hashes = self.token_hashes();
         config.access_log = true;
         config.drain_limit = ROUTER_DRAIN_LIMIT;
-        config.api = Some(door::open(&self.client, None, &[], self.starter.roles).await?);
+        config.api = Some(api_proxy::open(&self.client, None, &[], self.starter.roles).await?);
         self.starter.router(config).await
     }
 

@@ -22,14 +22,14 @@ use crate::statistics::Statistics;
 const ANSWERS_MAX: usize = 2;
 
 /// The state of the route.
-struct Asked {
+struct StatisticsRoute {
     statistics: Statistics,
     places: Semaphore,
 }
 
 /// The route, for clients that `gate` admits.
 pub(super) fn routes(statistics: Statistics, gate: Gate) -> Router {
-    let asked = Asked {
+    let asked = StatisticsRoute {
         statistics,
         places: Semaphore::new(ANSWERS_MAX),
     };
@@ -57,7 +57,10 @@ async fn authorize(State(gate): State<Gate>, request: Request, next: Next) -> Re
     (status, headers, Json(problem)).into_response()
 }
 
-async fn answer(State(asked): State<Arc<Asked>>, Query(question): Query<Question>) -> Response {
+async fn answer(
+    State(asked): State<Arc<StatisticsRoute>>,
+    Query(question): Query<Question>,
+) -> Response {
     let _place = asked.places.acquire().await;
     let statistics = asked.statistics.clone();
     let reading = move || statistics.answer(&question, now()).to_bytes();

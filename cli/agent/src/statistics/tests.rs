@@ -19,7 +19,7 @@ fn subject(instance: u64) -> Subject {
 }
 
 /// Two instances with one request per second each.
-fn keeper(data: &Path) -> Keeper {
+fn keeper(data: &Path) -> StatisticsCollector {
     let statistics = Statistics::new(data);
     let counters: Counters = Box::new(|_, moment| {
         for instance in [1, 2] {
@@ -32,16 +32,16 @@ fn keeper(data: &Path) -> Keeper {
         }
     });
     statistics.add("router", counters);
-    Keeper::new(statistics)
+    StatisticsCollector::new(statistics)
 }
 
-fn run(keeper: &mut Keeper, from: u64, seconds: u64) {
+fn run(keeper: &mut StatisticsCollector, from: u64, seconds: u64) {
     for second in from..from + seconds {
         keeper.tick(Timestamp((second + 1) * 1000 + 3), Span(1000));
     }
 }
 
-fn ask(keeper: &Keeper, last: u64, step: u64, now: u64) -> Record {
+fn ask(keeper: &StatisticsCollector, last: u64, step: u64, now: u64) -> Record {
     let query = StatisticsQuery {
         last: Some(last),
         step: Some(step),

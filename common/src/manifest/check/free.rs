@@ -5,10 +5,10 @@ use super::super::fault::found;
 use super::super::limits::{LABEL_MAX_BYTES, TEXT_MAX_BYTES, VARIABLES_MAX};
 use super::super::rule::VARIABLE;
 use super::super::tree::{Content, Scalar};
-use super::{Checker, Spot};
+use super::{Checker, LocatedValue};
 
 impl Checker<'_> {
-    pub(super) fn variables(&mut self, spot: &Spot<'_>) {
+    pub(super) fn variables(&mut self, spot: &LocatedValue<'_>) {
         let Content::Map(entries) = &spot.node.content else {
             return self.no_mapping(
                 spot,
@@ -37,18 +37,18 @@ impl Checker<'_> {
         }
     }
 
-    pub(super) fn free_map(&mut self, spot: &Spot<'_>) {
+    pub(super) fn free_map(&mut self, spot: &LocatedValue<'_>) {
         if !matches!(spot.node.content, Content::Map(_)) {
             return self.unexpected(spot, "a mapping");
         }
         self.free(spot);
     }
 
-    fn free(&mut self, spot: &Spot<'_>) {
+    fn free(&mut self, spot: &LocatedValue<'_>) {
         match &spot.node.content {
             Content::List(items) => {
                 for (index, item) in items.iter().enumerate() {
-                    self.free(&Spot {
+                    self.free(&LocatedValue {
                         node: item,
                         path: spot.path.index(index),
                         key: item.place,
@@ -73,7 +73,7 @@ impl Checker<'_> {
         }
     }
 
-    fn free_scalar(&mut self, spot: &Spot<'_>, scalar: &Scalar) {
+    fn free_scalar(&mut self, spot: &LocatedValue<'_>, scalar: &Scalar) {
         if let Err(reason) = scalar.json() {
             let message = format!("found {}; {reason}", found(spot.node));
             self.faults.push(spot.node.place, &spot.path, message);

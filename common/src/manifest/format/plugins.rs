@@ -3,7 +3,9 @@
 use super::super::rule;
 use super::super::runtime::RUNTIMES;
 use super::super::service::SERVICES;
-use super::super::shape::{Key, KnownPlugin, List, Others, Parameters, Plugin, Shape, Table};
+use super::super::shape::{
+    Key, KnownPlugin, List, Parameters, Plugin, Shape, Table, UnknownPlugins,
+};
 use super::COMMANDS;
 
 /// The plugin that spreads instances over nodes.
@@ -36,14 +38,14 @@ const VERSION: Key = Key::required(
 pub(in super::super) static RUNTIME: Plugin = Plugin {
     table: &RUNTIME_TABLE,
     known: RUNTIMES,
-    others: Others::Kept,
+    others: UnknownPlugins::Kept,
 };
 
 /// `application.prepare.runtime`: only its environment is used.
 pub(in super::super) static PREPARE_RUNTIME: Plugin = Plugin {
     table: &PREPARE_RUNTIME_TABLE,
     known: &[],
-    others: Others::KeptOrNone,
+    others: UnknownPlugins::KeptOrNone,
 };
 
 /// An entry of `prepare.commands` or `startup`.
@@ -67,7 +69,7 @@ pub(in super::super) static SCRIPT: Plugin = Plugin {
             parameters: Parameters::Table(&DIRECTORIES_PARAMETERS),
         },
     ],
-    others: Others::Refused,
+    others: UnknownPlugins::Refused,
 };
 
 /// `instances[].placement`.
@@ -77,14 +79,14 @@ pub(in super::super) static PLACEMENT: Plugin = Plugin {
         name: PLACEMENT_DEFAULT,
         parameters: Parameters::Table(&PLACEMENT_PARAMETERS),
     }],
-    others: Others::Refused,
+    others: UnknownPlugins::Refused,
 };
 
 /// An entry of `services`.
 pub(in super::super) static SERVICE: Plugin = Plugin {
     table: &SERVICE_TABLE,
     known: SERVICES,
-    others: Others::Kept,
+    others: UnknownPlugins::Kept,
 };
 
 static RUNTIME_TABLE: Table = Table {

@@ -9,7 +9,7 @@ use crate::secret::Secret;
 
 use super::super::format::default;
 use super::super::tree::Node;
-use super::{Misread, Read, items, name, need, span, text, whole};
+use super::{Read, UnreadableValue, items, name, need, span, text, whole};
 
 /// Bytes of a uri or command to use in a generated name. The rest of the name is for a distinguishing number.
 const NAMING_MAX_BYTES: usize = CRON_NAME_MAX_BYTES - 8;
@@ -78,7 +78,7 @@ fn name_after(done: &Node, taken: &mut BTreeSet<String>) -> Read<CronName> {
         .into_iter()
         .find(|candidate| taken.insert(candidate.clone()))
         .and_then(|name| CronName::parse(&name).ok())
-        .ok_or(Misread {
+        .ok_or(UnreadableValue {
             place: done.place,
             expected: "a uri or a command",
         })
@@ -127,7 +127,7 @@ fn optional_text(node: &Node, key: &str) -> Read<Option<String>> {
 }
 
 fn parsed<T>(node: &Node, expected: &'static str, read: impl Fn(&str) -> Option<T>) -> Read<T> {
-    node.text().and_then(read).ok_or(Misread {
+    node.text().and_then(read).ok_or(UnreadableValue {
         place: node.place,
         expected,
     })

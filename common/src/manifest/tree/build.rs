@@ -114,10 +114,10 @@ struct Frame {
     place: Position,
     anchor: usize,
     cost: Cost,
-    inside: Inside,
+    inside: OpenCollection,
 }
 
-enum Inside {
+enum OpenCollection {
     List(Vec<Rc<Node>>),
     Map {
         entries: Vec<Entry>,
@@ -191,11 +191,11 @@ impl<'faults> Builder<'faults> {
             }
             Event::SequenceStart(_, anchor, tag) => {
                 self.core_tag(tag.as_deref(), place);
-                self.push(place, anchor, Inside::List(Vec::new()))
+                self.push(place, anchor, OpenCollection::List(Vec::new()))
             }
             Event::MappingStart(_, anchor, tag) => {
                 self.core_tag(tag.as_deref(), place);
-                let inside = Inside::Map {
+                let inside = OpenCollection::Map {
                     entries: Vec::new(),
                     lines: BTreeMap::new(),
                     key: None,
@@ -215,12 +215,12 @@ impl<'faults> Builder<'faults> {
         self.open
             .iter()
             .fold(Path::root(), |path, frame| match &frame.inside {
-                Inside::List(items) => path.index(items.len()),
-                Inside::Map {
+                OpenCollection::List(items) => path.index(items.len()),
+                OpenCollection::Map {
                     key: Some(Key::Named(key, _)),
                     ..
                 } => path.key(key),
-                Inside::Map { .. } => path,
+                OpenCollection::Map { .. } => path,
             })
     }
 
@@ -264,7 +264,7 @@ impl<'faults> Builder<'faults> {
         Ok(())
     }
 
-    fn push(&mut self, place: Position, anchor: usize, inside: Inside) -> Result<(), Stop> {
+    fn push(&mut self, place: Position, anchor: usize, inside: OpenCollection) -> Result<(), Stop> {
         let cost = Cost {
             nodes: 1,
             bytes: 0,
@@ -286,8 +286,8 @@ impl<'faults> Builder<'faults> {
         };
         let mut cost = frame.cost;
         let content = match frame.inside {
-            Inside::List(items) => Content::List(items),
-            Inside::Map {
+            OpenCollection::List(items) => Content::List(items),
+            OpenCollection::Map {
                 mut entries,
                 mut lines,
                 merges,
@@ -385,8 +385,8 @@ impl<'faults> Builder<'faults> {
         };
         frame.cost = frame.cost.around(node.cost);
         match &mut frame.inside {
-            Inside::List(items) => items.push(node),
-            Inside::Map {
+            OpenCollection::List(items) => items.push(node),
+            OpenCollection::Map {
                 entries,
                 lines,
                 key,

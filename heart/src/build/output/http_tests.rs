@@ -31,11 +31,11 @@ async fn piece_whose_answer_was_lost_is_in_the_log_once() {
     fs::write(&output, "one\n").unwrap();
     assert_eq!(
         forwarder.send_some().await,
-        Sent::Nothing,
+        SendOutcome::Nothing,
         "the response is lost"
     );
     fs::write(&output, "one\ntwo\n").unwrap();
-    while forwarder.send_some().await != Sent::Everything {}
+    while forwarder.send_some().await != SendOutcome::Everything {}
 
     assert_eq!(log.lock().unwrap().0, b"one\ntwo\n");
 }

@@ -11,7 +11,7 @@ use aho_corasick::{AhoCorasick, AhoCorasickKind};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 
-use super::readings::{Reading, unquote};
+use super::decodings::{Decoding, unquote};
 
 /// The longest piece. It limits how much output is held back until it is clear whether a secret has begun.
 const PIECE_MAX_BYTES: usize = 64;
@@ -56,7 +56,7 @@ impl Masks {
     }
 
     /// The ranges of the output that contain secrets.
-    pub(super) fn find(&self, reading: &Reading) -> Vec<Range<usize>> {
+    pub(super) fn find(&self, reading: &Decoding) -> Vec<Range<usize>> {
         let mut parts: Vec<Range<usize>> = Vec::new();
         for found in self.finder.find_overlapping_iter(&reading.bytes) {
             let part = reading.origin(found.range());
@@ -71,7 +71,7 @@ impl Masks {
     }
 
     /// Where in the output an incomplete secret may begin.
-    pub(super) fn beginning(&self, reading: &Reading) -> usize {
+    pub(super) fn beginning(&self, reading: &Decoding) -> usize {
         let length = reading.bytes.len();
         let mut places = (length + 1).saturating_sub(self.longest)..length;
         let begins = |place: &usize| {

@@ -15,7 +15,7 @@ use rustix::fs::OFlags;
 use rustix::io::Errno;
 use rustix::pipe::{SpliceFlags, splice};
 
-use super::blotter::Blotter;
+use super::masker::Masker;
 use super::masks::Masks;
 use super::{LogLimits, length, read, segment_path, segments};
 use crate::shim::record::remove_if_present;
@@ -24,7 +24,7 @@ use crate::shim::record::remove_if_present;
 const STEP_BYTES: u64 = 1 << 20;
 
 /// The most to read at once when masking secrets: the capacity of a pipe.
-const BLOTTED_STEP_BYTES: usize = 64 << 10;
+const MASKED_STEP_BYTES: usize = 64 << 10;
 
 /// Writes the log of an instance. There must be only one writer at a time.
 #[derive(Debug)]
@@ -36,13 +36,13 @@ pub(crate) struct Writer {
     start: u64,
     /// The length of the current segment.
     written: u64,
-    blotting: Option<Blotting>,
+    masking: Option<MaskingState>,
 }
 
 /// The state of masking secrets.
 #[derive(Debug)]
-struct Blotting {
-    blotter: Blotter,
+struct MaskingState {
+    masker: Masker,
     /// Output that has not been written to disk yet.
     waiting: Vec<u8>,
 }
@@ -91,16 +91,16 @@ impl Writer {
             file,
             start,
             written,
-            blotting: None,
+            masking: None,
         };
         writer.remove_old()?;
         Ok(writer)
     }
 
     /// Masks these texts in all further output.
-    pub(crate) fn blotting<'a>(mut self, secrets: impl IntoIterator<Item = &'a String>) -> Self {
-        self.blotting = Masks::of(secrets).map(|masks| Blotting {
-            blotter: Blotter::new(Arc::new(masks)),
+    pub(crate) fn masking<'a>(mut self, secrets: impl IntoIterator<Item = &'a String>) -> Self {
+        self.masking = Masks::of(secrets).map(|masks| MaskingState {
+            masker: Masker::new(Arc::new(masks)),
             waiting: Vec::new(),
         });
         self
@@ -114,8 +114,8 @@ impl Writer {
         if self.written >= segment_bytes {
             self.rotate()?;
         }
-        if self.blotting.is_some() {
-            return self.take_blotted(pipe);
+        if self.masking.is_some() {
+            return self.take_masked(pipe);
         }
         let room = (segment_bytes - self.written).min(STEP_BYTES);
         let mut position = self.written;
@@ -141,21 +141,21 @@ impl Writer {
 
     /// Does the same through this process, with secrets masked. If the disk fails, the output waits here, and nothing
     /// more is read.
-    fn take_blotted(&mut self, pipe: BorrowedFd<'_>) -> io::Result<Step> {
+    fn take_masked(&mut self, pipe: BorrowedFd<'_>) -> io::Result<Step> {
         self.write_waiting()?;
-        let Some(Blotting { blotter, waiting }) = &mut self.blotting else {
+        let Some(MaskingState { masker, waiting }) = &mut self.masking else {
             return Ok(Step::Empty);
         };
         // This does not affect the application's end of the pipe.
         rustix::fs::fcntl_setfl(pipe, OFlags::NONBLOCK)?;
-        let mut buffer = [0; BLOTTED_STEP_BYTES];
+        let mut buffer = [0; MASKED_STEP_BYTES];
         let step = match rustix::io::read(pipe, &mut buffer) {
             Ok(0) => {
-                blotter.finish(waiting);
+                masker.finish(waiting);
                 Step::Ended
             }
             Ok(count) => {
-                blotter.pass(&buffer[..count], waiting);
+                masker.pass(&buffer[..count], waiting);
                 Step::Moved
             }
             Err(Errno::AGAIN) => Step::Empty,
@@ -167,7 +167,7 @@ impl Writer {
     }
 
     fn write_waiting(&mut self) -> io::Result<()> {
-        let Some(Blotting { waiting, .. }) = &mut self.blotting else {
+        let Some(MaskingState { waiting, .. }) = &mut self.masking else {
             return Ok(());
         };
         while !waiting.is_empty() {

@@ -9,7 +9,7 @@ use super::variables::{self, Variable};
 
 /// The request to evaluate.
 #[derive(Debug)]
-pub(super) struct Asked<'a> {
+pub(super) struct AccessRequest<'a> {
     pub(super) visitor: Visitor<'a>,
     /// The variables that the site's files set, in order.
     pub(super) variables: Vec<&'a Variable>,
@@ -68,7 +68,7 @@ impl Condition {
     }
 
     /// Whether the visitor meets the condition; none if unknown.
-    pub(super) fn is_met(&self, asked: &Asked<'_>) -> Option<bool> {
+    pub(super) fn is_met(&self, asked: &AccessRequest<'_>) -> Option<bool> {
         let Visitor {
             address, method, ..
         } = asked.visitor;
@@ -93,12 +93,12 @@ impl Condition {
 #[derive(Debug)]
 pub(super) enum Requirement {
     Is(Condition),
-    Group(Logic, Vec<Self>),
+    Group(Combinator, Vec<Self>),
 }
 
 /// How the requirements of a group are combined.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Logic {
+pub(super) enum Combinator {
     All,
     Any,
     None,
@@ -115,7 +115,7 @@ pub(super) enum Verdict {
 }
 
 impl Requirement {
-    pub(super) fn verdict(&self, asked: &Asked<'_>) -> Verdict {
+    pub(super) fn verdict(&self, asked: &AccessRequest<'_>) -> Verdict {
         match self {
             Self::Is(condition) => match condition.is_met(asked) {
                 Some(true) => Verdict::Granted,
@@ -127,12 +127,12 @@ impl Requirement {
     }
 }
 
-impl Logic {
+impl Combinator {
     /// Combines the results like Apache. An unknown result never grants access.
     pub(super) fn verdict<'a>(
         self,
         all: impl Iterator<Item = &'a Requirement>,
-        asked: &Asked<'_>,
+        asked: &AccessRequest<'_>,
     ) -> Verdict {
         let verdicts: Vec<Verdict> = all.map(|one| one.verdict(asked)).collect();
         let first_of = |order: [Verdict; 3]| {

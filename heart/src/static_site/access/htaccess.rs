@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use fancy_regex::Regex;
 use http::Method;
 
-use super::condition::{Condition, Logic, Requirement};
+use super::condition::{Combinator, Condition, Requirement};
 use super::lines::{lines, words};
 use super::pattern;
 use super::rewrite::Rewrites;
@@ -41,11 +41,11 @@ pub(super) struct Section {
 #[derive(Debug)]
 pub(super) struct Statement {
     pub(super) methods: Methods,
-    pub(super) says: Says,
+    pub(super) says: Directive,
 }
 
 #[derive(Debug)]
-pub(super) enum Says {
+pub(super) enum Directive {
     Require(Requirement),
     Allow(Condition),
     Deny(Condition),
@@ -123,17 +123,17 @@ impl Htaccess {
 #[derive(Debug)]
 struct Reader {
     said: Htaccess,
-    open: Vec<Open>,
+    open: Vec<OpenSection>,
     here: Context,
 }
 
 /// An open section.
 #[derive(Debug)]
-struct Open {
+struct OpenSection {
     name: String,
     outside: Context,
     /// The content of `<RequireAll>` and similar sections so far.
-    group: Option<(Logic, Vec<Requirement>)>,
+    group: Option<(Combinator, Vec<Requirement>)>,
 }
 
 /// What the enclosing sections mean for a line.
@@ -207,9 +207,9 @@ impl Reader {
             }
             "limit" => inside.methods = Methods::Only(words.to_vec()),
             "limitexcept" => inside.methods = Methods::Except(words.to_vec()),
-            "requireall" => group = Some((Logic::All, Vec::new())),
-            "requireany" => group = Some((Logic::Any, Vec::new())),
-            "requirenone" => group = Some((Logic::None, Vec::new())),
+            "requireall" => group = Some((Combinator::All, Vec::new())),
+            "requireany" => group = Some((Combinator::Any, Vec::new())),
+            "requirenone" => group = Some((Combinator::None, Vec::new())),
             "ifmodule" => condition = has_module(words),
             "ifversion" => condition = has_version(words),
             _ => condition = None,
@@ -220,7 +220,7 @@ impl Reader {
             _ => None,
         };
         let outside = std::mem::replace(&mut self.here, inside);
-        self.open.push(Open {
+        self.open.push(OpenSection {
             name,
             outside,
             group,
@@ -250,7 +250,7 @@ impl Reader {
             ("require", [not, words @ ..]) if not.eq_ignore_ascii_case("not") => {
                 let condition = Condition::of_require(words);
                 let is_clear = !condition.is_unknown();
-                let none = Requirement::Group(Logic::None, vec![Requirement::Is(condition)]);
+                let none = Requirement::Group(Combinator::None, vec![Requirement::Is(condition)]);
                 self.require(none) && is_clear
             }
             ("require", words) => {
@@ -264,18 +264,20 @@ impl Reader {
                     let condition = Condition::of_client(word);
                     is_clear &= !condition.is_unknown();
                     is_clear &= self.say(match name {
-                        "allow" => Says::Allow(condition),
-                        _ => Says::Deny(condition),
+                        "allow" => Directive::Allow(condition),
+                        _ => Directive::Deny(condition),
                     });
                 }
                 is_clear
             }
             ("order", words) => match words.concat().to_ascii_lowercase().as_str() {
-                "deny,allow" => self.say(Says::Order(AccessOrder::AllowLast)),
-                "allow,deny" | "mutual-failure" => self.say(Says::Order(AccessOrder::DenyLast)),
+                "deny,allow" => self.say(Directive::Order(AccessOrder::AllowLast)),
+                "allow,deny" | "mutual-failure" => {
+                    self.say(Directive::Order(AccessOrder::DenyLast))
+                }
                 _ => self.refuse(),
             },
-            ("satisfy", [word]) => self.say(Says::Satisfy {
+            ("satisfy", [word]) => self.say(Directive::Satisfy {
                 any: word.eq_ignore_ascii_case("any"),
             }),
             ("setenvif" | "setenvifnocase" | "browsermatch" | "browsermatchnocase", words) => {
@@ -320,12 +322,12 @@ impl Reader {
                 all.push(requirement);
                 true
             }
-            _ => self.say(Says::Require(requirement)),
+            _ => self.say(Directive::Require(requirement)),
         }
     }
 
     /// Adds the rule of a line, if it applies. Returns false if that is unknown.
-    fn say(&mut self, says: Says) -> bool {
+    fn say(&mut self, says: Directive) -> bool {
         let is_clear = match self.here.counts {
             Some(false) => return true,
             Some(true) => true,
@@ -333,15 +335,15 @@ impl Reader {
         };
         let grants = matches!(
             says,
-            Says::Require(Requirement::Is(Condition::Everyone))
-                | Says::Allow(_)
-                | Says::Order(_)
-                | Says::Satisfy { .. }
+            Directive::Require(Requirement::Is(Condition::Everyone))
+                | Directive::Allow(_)
+                | Directive::Order(_)
+                | Directive::Satisfy { .. }
         );
         let says = match is_clear {
             true => says,
             false if grants => return false,
-            false => Says::Refuse,
+            false => Directive::Refuse,
         };
         let statement = Statement {
             methods: self.here.methods.clone(),
@@ -355,7 +357,7 @@ impl Reader {
 
     /// Denies all access to the files of a rule that cannot be evaluated.
     fn refuse(&mut self) -> bool {
-        self.say(Says::Refuse);
+        self.say(Directive::Refuse);
         false
     }
 
@@ -366,7 +368,7 @@ impl Reader {
                 files: pattern::regex(r"(?i)\.php"),
                 statements: vec![Statement {
                     methods: Methods::All,
-                    says: Says::Refuse,
+                    says: Directive::Refuse,
                 }],
             });
         }
@@ -377,7 +379,7 @@ impl Reader {
         if let Some(section) = self.said.sections.first_mut() {
             section.statements.push(Statement {
                 methods: Methods::All,
-                says: Says::Refuse,
+                says: Directive::Refuse,
             });
         }
     }

@@ -58,7 +58,7 @@ pub(super) struct Request<'a> {
 
 /// The result of the rules for a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum RewriteOutcome {
     Served,
     Hidden,
     Refused,
@@ -68,9 +68,9 @@ pub(super) enum Fate {
 pub(super) fn fate<'a>(
     all: impl DoubleEndedIterator<Item = (&'a str, &'a Rewrites)>,
     request: &Request<'_>,
-) -> Fate {
+) -> RewriteOutcome {
     let innermost = all.rev().find(|(_, rewrites)| rewrites.are_there);
-    innermost.map_or(Fate::Served, |(directory, rewrites)| {
+    innermost.map_or(RewriteOutcome::Served, |(directory, rewrites)| {
         rewrites.fate(directory, request)
     })
 }
@@ -106,7 +106,7 @@ impl Rewrites {
         true
     }
 
-    fn fate(&self, directory: &str, request: &Request<'_>) -> Fate {
+    fn fate(&self, directory: &str, request: &Request<'_>) -> RewriteOutcome {
         let inside = request.path.strip_prefix(directory);
         let inside = inside.unwrap_or(request.path).trim_start_matches('/');
         let mut rules = self.rules.iter().filter(|_| self.is_on);
@@ -118,9 +118,9 @@ impl Rewrites {
                 continue;
             }
             match &rule.effect {
-                Effect::Refuse => return Fate::Refused,
+                Effect::Refuse => return RewriteOutcome::Refused,
                 Effect::Replace(path) if path != inside && path != request.path => {
-                    return Fate::Hidden;
+                    return RewriteOutcome::Hidden;
                 }
                 Effect::Replace(_) | Effect::Nothing if rule.is_last => break,
                 Effect::Replace(_) | Effect::Nothing => {}
@@ -129,7 +129,7 @@ impl Rewrites {
                 rules.next();
             }
         }
-        Fate::Served
+        RewriteOutcome::Served
     }
 }
 

@@ -17,7 +17,7 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::mpsc;
 
 use super::super::body::ResponseBody;
-use super::record::{RecordKind, Sent, read, request, write};
+use super::record::{RecordKind, ResponsePart, read, request, write};
 
 /// The largest head of a response, which is also the router's limit.
 const HEAD_MAX_BYTES: usize = 64 << 10;
@@ -144,9 +144,9 @@ async fn send(mut sink: OwnedWriteHalf, mut records: Vec<u8>, mut upload: Upload
 async fn next(source: &mut BufReader<OwnedReadHalf>) -> io::Result<Option<Vec<u8>>> {
     loop {
         match read(source).await? {
-            Sent::Answer(piece) => return Ok(Some(piece)),
-            Sent::End => return Ok(None),
-            Sent::Complaint(text) => {
+            ResponsePart::Answer(piece) => return Ok(Some(piece)),
+            ResponsePart::End => return Ok(None),
+            ResponsePart::Complaint(text) => {
                 let mut log = io::stderr();
                 // If the log cannot be written, pages are still served.
                 log.write_all(&text)

@@ -63,14 +63,14 @@ fn write_length(content: &mut Vec<u8>, length: usize) {
 
 /// A part of the program's response.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Sent {
+pub(super) enum ResponsePart {
     Answer(Vec<u8>),
     Complaint(Vec<u8>),
     End,
 }
 
 /// Reads the next record with content.
-pub(super) async fn read(source: &mut (impl AsyncRead + Unpin)) -> io::Result<Sent> {
+pub(super) async fn read(source: &mut (impl AsyncRead + Unpin)) -> io::Result<ResponsePart> {
     loop {
         let mut head = [0; 8];
         source.read_exact(&mut head).await?;
@@ -80,9 +80,9 @@ pub(super) async fn read(source: &mut (impl AsyncRead + Unpin)) -> io::Result<Se
         source.read_exact(&mut content).await?;
         content.truncate(length);
         match kind {
-            3 => return Ok(Sent::End),
-            6 if length > 0 => return Ok(Sent::Answer(content)),
-            7 if length > 0 => return Ok(Sent::Complaint(content)),
+            3 => return Ok(ResponsePart::End),
+            6 if length > 0 => return Ok(ResponsePart::Answer(content)),
+            7 if length > 0 => return Ok(ResponsePart::Complaint(content)),
             _ => {}
         }
     }
@@ -130,13 +130,13 @@ mod tests {
 
         assert_eq!(
             read(&mut source).await.unwrap(),
-            Sent::Answer(b"hi".to_vec())
+            ResponsePart::Answer(b"hi".to_vec())
         );
         assert_eq!(
             read(&mut source).await.unwrap(),
-            Sent::Complaint(b"!".to_vec())
+            ResponsePart::Complaint(b"!".to_vec())
         );
-        assert_eq!(read(&mut source).await.unwrap(), Sent::End);
+        assert_eq!(read(&mut source).await.unwrap(), ResponsePart::End);
         assert!(read(&mut source).await.is_err());
     }
 }

@@ -1,7 +1,7 @@
 //! E5: one machine's time of day is set by a day, and nobody else has to notice.
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{ALL_ROLES, History, NamespaceCluster, Writing, eventually};
+use integration::{ALL_ROLES, History, HistoryOptions, NamespaceCluster, eventually};
 
 use super::exclusive::exclusive;
 use super::pacemakers::clients;
@@ -18,7 +18,7 @@ async fn e5_commits_go_on_when_a_pacemakers_clock_is_set() -> Result<()> {
         return Ok(());
     };
     let clients = clients(&cluster)?;
-    let history = History::start(&clients, &Writing::steady("kept"));
+    let history = History::start(&clients, &HistoryOptions::steady("kept"));
     history.wait_for(10).await?;
     for (is_leader, ahead) in [(false, DAY), (false, -DAY), (true, -DAY), (true, DAY)] {
         let leader = cluster.leader().await?;

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{History, NamespaceCluster, TestApp, Writing, eventually};
+use integration::{History, HistoryOptions, NamespaceCluster, TestApp, eventually};
 use tokio::time::Instant;
 
 use super::pacemakers::clients;
@@ -40,7 +40,7 @@ async fn r3_power_loss_on_one_two_or_all_machines_loses_nothing_acknowledged() -
         let mut victims = vec![leader];
         victims.extend(cluster.pacemakers_but(&[leader]));
         victims.truncate(count);
-        let writing = Writing::burst(&format!("round-{count}"), WRITES_OF_A_ROUND);
+        let writing = HistoryOptions::burst(&format!("round-{count}"), WRITES_OF_A_ROUND);
         let history = History::start(&clients, &writing);
         history.wait_for(40).await?;
         // A new name each time: what takes the place of a file that is there is written out when it is
@@ -87,7 +87,7 @@ async fn e1_a_pacemaker_whose_disk_fails_ends_and_nothing_acknowledged_is_lost()
         return Ok(());
     };
     let clients = clients(&cluster)?;
-    let history = History::start(&clients, &Writing::steady("kept"));
+    let history = History::start(&clients, &HistoryOptions::steady("kept"));
     history.wait_for(10).await?;
     for is_leader in [false, true] {
         let leader = cluster.leader().await?;
@@ -128,7 +128,7 @@ async fn e2_a_pacemaker_whose_log_is_damaged_stays_out_and_the_others_go_on() ->
         .iter()
         .map(|machine| cluster.client_of(*machine))
         .collect::<Result<_>>()?;
-    let history = History::start(&rest, &Writing::steady("kept"));
+    let history = History::start(&rest, &HistoryOptions::steady("kept"));
     history.wait_for(20).await?;
 
     // Every page has a bit that turned: whatever it reads first is damaged.
@@ -168,7 +168,7 @@ async fn e3_a_follower_whose_disk_stalls_slows_nobody() -> Result<()> {
     let term = cluster.term(leader).await?;
     let slow = cluster.pacemakers_but(&[leader])[0];
     let leading = [cluster.client_of(leader)?];
-    let history = History::start(&leading, &Writing::steady("kept"));
+    let history = History::start(&leading, &HistoryOptions::steady("kept"));
     let begun = Instant::now();
     history.wait_for(60).await?;
 
@@ -210,7 +210,7 @@ async fn e3_a_leader_whose_disk_is_slow_costs_at_most_one_election() -> Result<(
     let all = clients(&cluster)?;
     let leader = cluster.leader().await?;
     let term = cluster.term(leader).await?;
-    let history = History::start(&all, &Writing::steady("kept"));
+    let history = History::start(&all, &HistoryOptions::steady("kept"));
     history.wait_for(20).await?;
 
     let slowed = Instant::now();
@@ -284,10 +284,10 @@ async fn e4_full_disks_end_nothing_and_the_cluster_goes_on() -> Result<()> {
     ] {
         cluster.fill_disk(full, 0)?;
         let filled = Instant::now();
-        let writing = Writing {
+        let writing = HistoryOptions {
             most: WRITES_OF_A_ROUND,
             pause: Duration::from_millis(20),
-            ..Writing::steady(body)
+            ..HistoryOptions::steady(body)
         };
         let history = History::start(&all, &writing);
         history.done().await?;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{History, NamespaceCluster, Writing, eventually};
+use integration::{History, HistoryOptions, NamespaceCluster, eventually};
 
 use super::pacemakers::clients;
 use super::{PACEMAKERS, PARTED, lasts, servers};
@@ -56,7 +56,7 @@ async fn r11_pacemakers_come_and_go_and_nothing_is_lost() -> Result<()> {
     let Some(mut cluster) = NamespaceCluster::start_with_room(&["pacemaker"], 4).await? else {
         return Ok(());
     };
-    let history = History::start(&[cluster.client_of(1)?], &Writing::steady("kept"));
+    let history = History::start(&[cluster.client_of(1)?], &HistoryOptions::steady("kept"));
     for machines in [[2, 3], [4, 5]] {
         for machine in machines {
             let token = cluster.make_token("pacemaker").await?;
@@ -87,7 +87,7 @@ async fn r11_pacemakers_come_and_go_and_nothing_is_lost() -> Result<()> {
     let louder = loud_lines(&cluster)? - loud;
     ensure!(louder <= LOUD_MAX, "{louder} warnings in {QUIET:?}");
     let record = {
-        let later = History::start(&clients(&cluster)?, &Writing::burst("later", 50));
+        let later = History::start(&clients(&cluster)?, &HistoryOptions::burst("later", 50));
         later.done().await?;
         later.stop().await
     };
@@ -106,7 +106,7 @@ async fn r12_a_pacemaker_of_another_cluster_is_not_listened_to() -> Result<()> {
     let clients = clients(&cluster)?;
     let leader = cluster.leader().await?;
     let replaced = cluster.pacemakers_but(&[leader])[0];
-    let history = History::start(&clients, &Writing::steady("kept"));
+    let history = History::start(&clients, &HistoryOptions::steady("kept"));
     history.wait_for(10).await?;
     let before = cluster.client()?.cluster().await?;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{History, NamespaceCluster, Record, Writing, eventually};
+use integration::{History, HistoryOptions, NamespaceCluster, Record, eventually};
 use nix::sys::signal::Signal;
 use tokio::time::Instant;
 
@@ -37,9 +37,9 @@ async fn r1_killed_leaders_lose_nothing_that_was_acknowledged() -> Result<()> {
         let leader = cluster.leader().await?;
         let most = WRITES_OF_ALL_ROUNDS / rounds;
         // Of the writes of a short round, too, some begin after the kill.
-        let writing = Writing {
+        let writing = HistoryOptions {
             writers: (most / 4).clamp(1, 50),
-            ..Writing::burst(&format!("round-{round}"), most)
+            ..HistoryOptions::burst(&format!("round-{round}"), most)
         };
         let history = History::start(&clients, &writing);
         eventually("the burst is under way", || async {
@@ -78,7 +78,7 @@ async fn r2_all_killed_in_a_burst_lose_nothing_that_was_acknowledged() -> Result
     let clients = clients(&cluster)?;
     let mut records = Vec::new();
     for (round, order) in [[1, 2, 3], [3, 1, 2], [2, 3, 1]].into_iter().enumerate() {
-        let writing = Writing::burst(&format!("round-{round}"), WRITES_OF_ALL_ROUNDS / 3);
+        let writing = HistoryOptions::burst(&format!("round-{round}"), WRITES_OF_ALL_ROUNDS / 3);
         let history = History::start(&clients, &writing);
         eventually("the burst is under way", || async {
             (history.acknowledged() * 3 >= writing.most).then_some(())
@@ -123,7 +123,7 @@ async fn r8_a_paused_leader_comes_back_as_a_follower_and_says_nothing_stale() ->
     let clients = clients(&cluster)?;
     let leader = cluster.leader().await?;
     let others = cluster.pacemakers_but(&[leader]);
-    let history = History::start(&clients, &Writing::steady("paused"));
+    let history = History::start(&clients, &HistoryOptions::steady("paused"));
     history.wait_for(10).await?;
     let before = cluster.term(leader).await?;
 

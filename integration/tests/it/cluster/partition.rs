@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use common::api::CreateWorkspace;
 use common::id::WorkspaceStub;
-use integration::{History, NamespaceCluster, Network, Writing};
+use integration::{History, HistoryOptions, NamespaceCluster, Network};
 use tokio::time::Instant;
 
 use super::pacemakers::clients;
@@ -32,7 +32,7 @@ async fn r4_an_isolated_leader_acknowledges_nothing() -> Result<()> {
     let clients = clients(&cluster)?;
     let leader = cluster.leader().await?;
     let others = cluster.pacemakers_but(&[leader]);
-    let history = History::start(&clients, &Writing::steady("kept"));
+    let history = History::start(&clients, &HistoryOptions::steady("kept"));
     history.wait_for(10).await?;
 
     let cut = Instant::now();
@@ -100,7 +100,7 @@ async fn r5_a_leader_that_cannot_hear_or_cannot_speak_is_replaced() -> Result<()
         return Ok(());
     };
     let clients = clients(&cluster)?;
-    let history = History::start(&clients, &Writing::steady("kept"));
+    let history = History::start(&clients, &HistoryOptions::steady("kept"));
     history.wait_for(10).await?;
     let mut times = Vec::new();
     for (name, fault) in [
@@ -135,7 +135,7 @@ async fn r6_two_that_do_not_see_each_other_change_the_leader_at_most_once() -> R
         return Ok(());
     };
     let clients = clients(&cluster)?;
-    let history = History::start(&clients, &Writing::steady("kept"));
+    let history = History::start(&clients, &HistoryOptions::steady("kept"));
     history.wait_for(10).await?;
     for is_leader_parted in [true, false] {
         let leader = cluster.leader().await?;
@@ -194,7 +194,7 @@ async fn r7_links_that_clog_one_by_one_and_clear_in_any_order_heal_cleanly() -> 
     let clients = clients(&cluster)?;
     let mut records = Vec::new();
     for round in 0..ROUNDS {
-        let writing = Writing::burst(&format!("round-{round}"), WRITES_OF_A_ROUND);
+        let writing = HistoryOptions::burst(&format!("round-{round}"), WRITES_OF_A_ROUND);
         let history = History::start(&clients, &writing);
         history.wait_for(10).await?;
         let mut clogged = Vec::new();
@@ -210,7 +210,7 @@ async fn r7_links_that_clog_one_by_one_and_clear_in_any_order_heal_cleanly() -> 
         }
 
         let cleared = Instant::now();
-        let probe = Writing::burst(&format!("healed-{round}"), 20);
+        let probe = HistoryOptions::burst(&format!("healed-{round}"), 20);
         let healed = History::start(&clients, &probe);
         healed.wait_for(1).await?;
         println!(

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use integration::{History, NamespaceCluster, Writing};
+use integration::{History, HistoryOptions, NamespaceCluster};
 
 use super::pacemakers::clients;
 use super::{THREE, lasts, servers};
@@ -39,9 +39,9 @@ async fn power_that_is_cut_ten_times_in_a_row_comes_back_to_a_cluster_that_serve
     for (round, order) in ORDERS.into_iter().cycle().take(cycles).enumerate() {
         let load = cluster.load(2, "web", 2);
         load.wait_for(20).await?;
-        let writing = Writing {
+        let writing = HistoryOptions {
             most: WRITES_OF_ALL_ROUNDS / cycles,
-            ..Writing::steady(&format!("round-{round}"))
+            ..HistoryOptions::steady(&format!("round-{round}"))
         };
         let history = History::start(&clients, &writing);
         history.wait_for(WRITES_BEFORE_THE_CUT).await?;

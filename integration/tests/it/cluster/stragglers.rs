@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{History, NamespaceCluster, Writing, eventually};
+use integration::{History, HistoryOptions, NamespaceCluster, eventually};
 use nix::sys::signal::Signal;
 use tokio::time::Instant;
 
@@ -33,7 +33,7 @@ async fn r9_a_follower_behind_a_narrow_cable_catches_up_and_disturbs_nobody() ->
         .into_iter()
         .map(|machine| cluster.client_of(machine))
         .collect::<Result<_>>()?;
-    let history = History::start(&others, &Writing::burst("behind", 800));
+    let history = History::start(&others, &HistoryOptions::burst("behind", 800));
     history.done().await?;
     let record = history.stop().await;
     let leads = cluster.leader().await?;
@@ -57,7 +57,7 @@ async fn r10_a_follower_that_hangs_costs_a_write_at_most_twice_its_time() -> Res
     let leader = cluster.leader().await?;
     let hung = cluster.pacemakers_but(&[leader])[0];
     let leading = [cluster.client_of(leader)?];
-    let history = History::start(&leading, &Writing::steady("slowed"));
+    let history = History::start(&leading, &HistoryOptions::steady("slowed"));
     let begun = Instant::now();
     history.wait_for(COMPARED).await?;
 
@@ -104,7 +104,7 @@ async fn r12_a_pacemaker_without_its_disk_counts_for_nothing_until_it_joins_anew
         .into_iter()
         .map(|machine| cluster.client_of(machine))
         .collect::<Result<_>>()?;
-    let history = History::start(&rest, &Writing::steady("kept"));
+    let history = History::start(&rest, &HistoryOptions::steady("kept"));
     history.wait_for(20).await?;
 
     cluster.kill_agent(emptied)?;

@@ -30,7 +30,7 @@ pub struct Login {
 
 /// A login in progress.
 #[derive(Debug)]
-pub struct Begun {
+pub struct StartedLogin {
     /// The URL to open in the browser.
     pub url: String,
     /// The value with which the browser returns, which identifies this login.
@@ -66,7 +66,7 @@ impl Login {
     ///
     /// # Errors
     /// If `back` is not a URL.
-    pub fn begin(self, login: &Digest) -> Result<Begun, ProviderError> {
+    pub fn begin(self, login: &Digest) -> Result<StartedLogin, ProviderError> {
         let scopes = scopes(&self.metadata);
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let nonce = Nonce::new(login.as_str().to_owned());
@@ -83,7 +83,7 @@ impl Login {
             .add_scopes(scopes)
             .set_pkce_challenge(challenge)
             .url();
-        Ok(Begun {
+        Ok(StartedLogin {
             url: url.into(),
             state: state.into_secret(),
             verifier: Secret::new(verifier.into_secret()),

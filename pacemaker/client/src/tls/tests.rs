@@ -168,7 +168,7 @@ async fn strange_clients_are_refused_and_expired_ones_recorded() {
     // Another authority, which the client trusts through a root of its own. It has to accept the server first.
     let stranger = Authority::new("c1").tls(7, Role::Heart);
     let verifier = ServerVerifier::new(server.roots.clone(), None, Expect::AnyNode);
-    let presented = Presented(stranger.held.subscribe());
+    let presented = CertificateResolver(stranger.held.subscribe());
     let config = Arc::new(client_config(verifier, Some(presented)));
     let (port, serving) = serve(&server).await;
     assert!(meet(config, port).await.is_err());

@@ -34,7 +34,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 
 /// The page to return to after signing in.
 #[derive(Debug, Default, Deserialize)]
-pub(super) struct Wanted {
+pub(super) struct ReturnQuery {
     #[serde(default)]
     pub(super) next: String,
     /// Not empty if a form was rejected because the visitor was signed out.
@@ -42,7 +42,7 @@ pub(super) struct Wanted {
     undone: String,
 }
 
-impl Wanted {
+impl ReturnQuery {
     pub(super) fn to(next: String) -> Self {
         Self {
             next,
@@ -87,9 +87,9 @@ struct Ticket {
 }
 
 /// The token of a new session.
-struct Begun(Secret);
+struct NewSession(Secret);
 
-async fn ask(visitor: Visitor, headers: HeaderMap, Query(wanted): Query<Wanted>) -> Response {
+async fn ask(visitor: Visitor, headers: HeaderMap, Query(wanted): Query<ReturnQuery>) -> Response {
     if visitor.has_token() && visitor.get(&WHO, (), &NoQuery {}).await.is_ok() {
         return axum::response::Redirect::to(wanted.page()).into_response();
     }
@@ -175,7 +175,7 @@ async fn sign_in(visitor: Visitor, headers: HeaderMap, request: Request) -> Resp
         Ok(login) => login,
         Err(refusal) => return refusal.into_response(),
     };
-    let wanted = Wanted::to(login.next);
+    let wanted = ReturnQuery::to(login.next);
     let name = login.name.trim();
     let done = match name.parse::<PersonName>() {
         Ok(name) => {
@@ -195,7 +195,7 @@ async fn sign_in(visitor: Visitor, headers: HeaderMap, request: Request) -> Resp
         )),
     };
     match done {
-        Ok(Begun(token)) => session::begin(&headers, &token, wanted.page()),
+        Ok(NewSession(token)) => session::begin(&headers, &token, wanted.page()),
         Err(refusal) => {
             let next = wanted.page();
             entrance(&visitor, &headers, (next, name), Some(&refusal.0)).await
@@ -204,7 +204,11 @@ async fn sign_in(visitor: Visitor, headers: HeaderMap, request: Request) -> Resp
 }
 
 /// Starts a session with a token created here.
-async fn begin(visitor: &Visitor, headers: &HeaderMap, proof: LogInProof) -> PageResult<Begun> {
+async fn begin(
+    visitor: &Visitor,
+    headers: &HeaderMap,
+    proof: LogInProof,
+) -> PageResult<NewSession> {
     if unsafe_way(headers).is_some() {
         return Err(Refusal::new(
             StatusCode::FORBIDDEN,
@@ -216,7 +220,7 @@ async fn begin(visitor: &Visitor, headers: &HeaderMap, proof: LogInProof) -> Pag
     let hash = Digest::of(token.reveal().as_bytes());
     let request = LogInRequest { hash, proof };
     visitor.change(&LOG_IN, (), &request).await?;
-    Ok(Begun(token))
+    Ok(NewSession(token))
 }
 
 /// The error if no secret can be created.
@@ -234,7 +238,7 @@ async fn with_token(visitor: Visitor, headers: HeaderMap, request: Request) -> R
         Ok(login) => login,
         Err(refusal) => return refusal.into_response(),
     };
-    let wanted = Wanted::to(login.next);
+    let wanted = ReturnQuery::to(login.next);
     let token = Secret::new(login.token.trim().to_owned());
     let unknown = || {
         Refusal::new(
@@ -336,7 +340,7 @@ async fn accept(visitor: Visitor, headers: HeaderMap, request: Request) -> Respo
         ))
     };
     match done {
-        Ok(Begun(token)) => session::begin(&headers, &token, "/"),
+        Ok(NewSession(token)) => session::begin(&headers, &token, "/"),
         Err(refusal) => welcome(&headers, &invitation, Some(&refusal.0)),
     }
 }
@@ -356,7 +360,7 @@ mod tests {
             ("/\t/example.com/", "/"),
         ] {
             let next = next.to_owned();
-            assert_eq!(Wanted::to(next).page(), page);
+            assert_eq!(ReturnQuery::to(next).page(), page);
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Router;
 use common::api::applications::LIST as APPLICATIONS;
 use common::api::people::{
-    INVITE, InvitePerson, LIST, LogsIn, PersonView, REMOVE, RemovalQuery, RoleGiven, RoleView,
+    GrantedRole, INVITE, InvitePerson, LIST, LoginKind, PersonView, REMOVE, RemovalQuery, RoleView,
     SET_ROLE, SetRole,
 };
 use common::api::{ApplicationFilter, ApplicationView, NoQuery, workspaces};
@@ -113,10 +113,10 @@ fn row(person: &PersonView) -> Markup {
             th scope="row" {
                 (person.name)
                 @match person.logs_in {
-                    LogsIn::Invited => small { (state(Tone::Busy, "Invited"))
+                    LoginKind::Invited => small { (state(Tone::Busy, "Invited"))
                         @if let Some(until) = person.invited_until { ", expires " (time(until)) } },
-                    LogsIn::Provider => small { "Signs in with the provider" },
-                    LogsIn::Password => {},
+                    LoginKind::Provider => small { "Signs in with the provider" },
+                    LoginKind::Password => {},
                 }
             }
             td {
@@ -151,7 +151,7 @@ fn role_in_words(role: &RoleView) -> Markup {
 }
 
 #[derive(Deserialize)]
-struct Given {
+struct RoleForm {
     name: String,
     role: String,
     place: String,
@@ -161,7 +161,7 @@ fn wrong(title: &str, why: impl Into<String>) -> Refusal {
     Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, title, why)
 }
 
-impl Given {
+impl RoleForm {
     fn person(&self) -> PageResult<PersonName> {
         let name = self.name.trim().parse();
         name.map_err(|error: PersonNameError| {
@@ -191,7 +191,7 @@ impl Given {
     }
 }
 
-async fn invite(visitor: Visitor, (): (), given: Given) -> PageResult<Next> {
+async fn invite(visitor: Visitor, (): (), given: RoleForm) -> PageResult<Next> {
     let name = given.person()?;
     let (workspace, application) = given.place()?;
     let role = given.role()?.ok_or_else(|| {
@@ -200,7 +200,7 @@ async fn invite(visitor: Visitor, (): (), given: Given) -> PageResult<Next> {
             "Choose a role. To remove one, use the button “Change role only”.",
         )
     })?;
-    let role = RoleGiven {
+    let role = GrantedRole {
         role,
         workspace,
         application,
@@ -209,12 +209,12 @@ async fn invite(visitor: Visitor, (): (), given: Given) -> PageResult<Next> {
 }
 
 /// Creates a link with which a user can choose a new password.
-async fn new_link(visitor: Visitor, (): (), named: Named) -> PageResult<Next> {
+async fn new_link(visitor: Visitor, (): (), named: UserForm) -> PageResult<Next> {
     link(&visitor, named.name, None).await
 }
 
 /// Creates a link for choosing a password.
-async fn link(visitor: &Visitor, name: PersonName, role: Option<RoleGiven>) -> PageResult<Next> {
+async fn link(visitor: &Visitor, name: PersonName, role: Option<GrantedRole>) -> PageResult<Next> {
     let secret = session::new_secret().map_err(|error| no_randomness(&error))?;
     let request = InvitePerson {
         name: name.clone(),
@@ -234,7 +234,7 @@ async fn link(visitor: &Visitor, name: PersonName, role: Option<RoleGiven>) -> P
     Ok(Next::Show(Box::new(page)))
 }
 
-async fn set_role(visitor: Visitor, (): (), given: Given) -> PageResult<Next> {
+async fn set_role(visitor: Visitor, (): (), given: RoleForm) -> PageResult<Next> {
     let (workspace, application) = given.place()?;
     let request = SetRole {
         person: Some(given.person()?),
@@ -248,11 +248,11 @@ async fn set_role(visitor: Visitor, (): (), given: Given) -> PageResult<Next> {
 }
 
 #[derive(Deserialize)]
-struct Named {
+struct UserForm {
     name: PersonName,
 }
 
-async fn remove(visitor: Visitor, (): (), named: Named) -> PageResult<Next> {
+async fn remove(visitor: Visitor, (): (), named: UserForm) -> PageResult<Next> {
     let query = RemovalQuery::default();
     visitor.remove(&REMOVE, named.name, &query).await?;
     go("/people")

@@ -18,7 +18,7 @@ use http::{HeaderMap, StatusCode};
 use pacemaker_client::openid::{Http, Login, ProviderError};
 use serde::{Deserialize, Serialize};
 
-use super::entry::{Wanted, no_randomness, unsafe_way};
+use super::entry::{ReturnQuery, no_randomness, unsafe_way};
 use crate::ask::{PageResult, Refusal, Visitor};
 use crate::{Console, session};
 
@@ -43,7 +43,7 @@ struct PendingLogin {
 
 /// The provider's answer.
 #[derive(Debug, Default, Deserialize)]
-struct Said {
+struct CallbackQuery {
     #[serde(default)]
     code: Option<String>,
     #[serde(default)]
@@ -54,7 +54,11 @@ struct Said {
     error_description: Option<String>,
 }
 
-async fn begin(visitor: Visitor, headers: HeaderMap, Query(wanted): Query<Wanted>) -> Response {
+async fn begin(
+    visitor: Visitor,
+    headers: HeaderMap,
+    Query(wanted): Query<ReturnQuery>,
+) -> Response {
     if let Some(page) = unsafe_way(&headers) {
         return page.into_response();
     }
@@ -104,8 +108,12 @@ async fn provider(visitor: &Visitor) -> PageResult<(Http, Login)> {
     Ok((http, login))
 }
 
-async fn finish(visitor: Visitor, headers: HeaderMap, Query(said): Query<Said>) -> Response {
-    let kept = session::lent(&headers);
+async fn finish(
+    visitor: Visitor,
+    headers: HeaderMap,
+    Query(said): Query<CallbackQuery>,
+) -> Response {
+    let kept = session::login_state(&headers);
     let kept = kept.and_then(|kept| serde_urlencoded::from_str::<PendingLogin>(&kept).ok());
     let Some(kept) = kept.filter(|kept| kept.state == said.state) else {
         let why = "this sign-in was started in another browser, or has expired: sign in again";
@@ -113,14 +121,14 @@ async fn finish(visitor: Visitor, headers: HeaderMap, Query(said): Query<Said>) 
     };
     match log_in(&visitor, said, &kept).await {
         Ok(()) => {
-            let wanted = Wanted::to(kept.next);
+            let wanted = ReturnQuery::to(kept.next);
             session::begin(&headers, &kept.token, wanted.page())
         }
         Err(refusal) => refusal.into_response(),
     }
 }
 
-async fn log_in(visitor: &Visitor, said: Said, kept: &PendingLogin) -> PageResult<()> {
+async fn log_in(visitor: &Visitor, said: CallbackQuery, kept: &PendingLogin) -> PageResult<()> {
     let Some(code) = said.code else {
         let why = said.error_description.or(said.error);
         return Err(refused(&ProviderError(why.unwrap_or_default())));

@@ -19,7 +19,7 @@ use crate::limits::{
 use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject, stale};
-use crate::records::repositories::{BRANCH, FetchRecord, Repository, Wanted};
+use crate::records::repositories::{BRANCH, FetchRecord, PendingFetch, Repository};
 use crate::state::State;
 use crate::text::head;
 use crate::transition::Transition;
@@ -42,11 +42,11 @@ pub struct WantFetch {
     pub application: ApplicationId,
     /// [`BRANCH`], or the number of a pull request.
     pub pull_request: u64,
-    /// As in [`Wanted`].
+    /// As in [`PendingFetch`].
     pub branch: Option<String>,
-    /// As in [`Wanted`].
+    /// As in [`PendingFetch`].
     pub is_closed: bool,
-    /// As in [`Wanted`].
+    /// As in [`PendingFetch`].
     pub forge: Option<Forge>,
 }
 
@@ -73,7 +73,7 @@ pub struct DueFetch {
     /// [`BRANCH`], or the number of a pull request.
     pub pull_request: u64,
     /// The request.
-    pub wanted: Wanted,
+    pub wanted: PendingFetch,
 }
 
 impl LogCommand for ConnectRepository {
@@ -178,7 +178,7 @@ impl LogCommand for WantFetch {
                 ),
             ));
         }
-        let wanted = Wanted {
+        let wanted = PendingFetch {
             asked,
             branch: self.branch.clone(),
             is_closed: self.is_closed,

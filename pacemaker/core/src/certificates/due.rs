@@ -41,7 +41,7 @@ pub struct DueCertificate {
 
 /// A hostname for which the authority is not asked yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Waiting {
+pub(super) struct WaitingHostname {
     pub(super) name: String,
     pub(super) why: &'static str,
     /// When its turn comes, if known.
@@ -110,7 +110,7 @@ impl State {
     }
 
     /// Hostnames without a certificate for which the authority is not asked yet, with the reason.
-    pub(super) fn waiting_certificates(&self, now: Timestamp) -> Vec<Waiting> {
+    pub(super) fn waiting_certificates(&self, now: Timestamp) -> Vec<WaitingHostname> {
         let certificates = &self.certificates;
         let Some(authority) = &certificates.authority else {
             return Vec::new();
@@ -121,12 +121,12 @@ impl State {
         let unsigned = without.filter_map(|name| {
             let why = authority.never_signs(&name)?;
             let until = None;
-            Some(Waiting { name, why, until })
+            Some(WaitingHostname { name, why, until })
         });
         let signed = certificates.first_signed.values();
         let signed = signed.filter(|at| is_of_last_week(**at, now));
         let until = signed.min().map(|first| first.after(WEEK));
-        let later = self.by_turn(now).1.into_iter().map(|one| Waiting {
+        let later = self.by_turn(now).1.into_iter().map(|one| WaitingHostname {
             name: one.name,
             why: "the authority signs only a few new certificates per week for generated hostnames, and others came first",
             until,

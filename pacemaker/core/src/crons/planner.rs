@@ -74,7 +74,7 @@ impl Default for CronPlanner {
 }
 
 /// The plan under construction.
-struct Wishes<'a> {
+struct CronPlanBuilder<'a> {
     state: &'a State,
     wall: Timestamp,
     decisions: Vec<CronDecision>,
@@ -112,7 +112,7 @@ impl CronPlanner {
         gone: &BTreeSet<NodeId>,
     ) -> Vec<CronDecision> {
         self.notice(state, wall);
-        let mut wishes = Wishes::new(state, wall, self.room);
+        let mut wishes = CronPlanBuilder::new(state, wall, self.room);
         wishes.shortages = std::mem::take(&mut self.shortages);
         wishes.shortages.forget_old(wall);
         self.lose(&mut wishes, me, gone);
@@ -162,7 +162,7 @@ impl CronPlanner {
     }
 
     /// Decides about due slots, one application after another.
-    fn decide(&mut self, wishes: &mut Wishes<'_>) {
+    fn decide(&mut self, wishes: &mut CronPlanBuilder<'_>) {
         let is_due = |alarm: &Alarm| {
             let is_past = alarm.next.is_some_and(|next| next <= wishes.wall);
             alarm.is_due || is_past
@@ -187,7 +187,7 @@ impl CronPlanner {
     }
 
     /// When something will be due even if nothing changes.
-    fn next_after(&self, wishes: &Wishes<'_>) -> Option<Timestamp> {
+    fn next_after(&self, wishes: &CronPlanBuilder<'_>) -> Option<Timestamp> {
         let wall = wishes.wall;
         if wishes.is_partial {
             return Some(wall);
@@ -201,7 +201,7 @@ impl CronPlanner {
     }
 }
 
-impl<'a> Wishes<'a> {
+impl<'a> CronPlanBuilder<'a> {
     fn new(state: &'a State, wall: Timestamp, room: u64) -> Self {
         Self {
             state,

@@ -13,20 +13,20 @@ const NEAREST_MS: u64 = 60_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Due {
     /// All slots except the newest.
-    pub(crate) older: Option<Missed>,
+    pub(crate) older: Option<MissedSlots>,
     /// The slot that may still run.
     pub(crate) newest: Timestamp,
 }
 
 /// Slots that do not run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Missed {
+pub(crate) struct MissedSlots {
     pub(crate) first: Timestamp,
     pub(crate) last: Timestamp,
     pub(crate) count: u64,
 }
 
-impl Missed {
+impl MissedSlots {
     /// Adds one more slot.
     pub(crate) fn and(older: Option<Self>, newest: Timestamp) -> Self {
         older.map_or(
@@ -79,16 +79,16 @@ pub(crate) fn due(
     wall: Timestamp,
     mut next: impl FnMut(Timestamp) -> Option<Timestamp>,
 ) -> Due {
-    let mut older: Option<Missed> = None;
+    let mut older: Option<MissedSlots> = None;
     let mut newest = first;
     let mut due_after = |after| next_unfired(record, after, &mut next).filter(|slot| *slot <= wall);
     while let Some(slot) = due_after(newest) {
-        let missed = Missed::and(older, newest);
+        let missed = MissedSlots::and(older, newest);
         older = Some(missed);
         newest = slot;
         if missed.count == CRON_MISSED_COUNTED {
             let last = newest_of_many(newest, wall, &mut due_after);
-            older = Some(Missed {
+            older = Some(MissedSlots {
                 last: last.before,
                 ..missed
             });
@@ -100,7 +100,7 @@ pub(crate) fn due(
 }
 
 /// The newest slot, and the one before it.
-struct Last {
+struct LatestSlots {
     before: Timestamp,
     slot: Timestamp,
 }
@@ -109,9 +109,9 @@ fn newest_of_many(
     known: Timestamp,
     wall: Timestamp,
     mut due_after: impl FnMut(Timestamp) -> Option<Timestamp>,
-) -> Last {
+) -> LatestSlots {
     let mut distance = NEAREST_MS;
-    let mut last = Last {
+    let mut last = LatestSlots {
         before: known,
         slot: known,
     };
@@ -123,7 +123,7 @@ fn newest_of_many(
         let mut found = 0_u32;
         let mut after = Timestamp(start);
         while let Some(slot) = due_after(after) {
-            last = Last {
+            last = LatestSlots {
                 before: if found == 0 { known } else { last.slot },
                 slot,
             };
@@ -139,12 +139,12 @@ fn newest_of_many(
         return last;
     }
     // All remaining slots are close to the known one.
-    let mut last = Last {
+    let mut last = LatestSlots {
         before: known,
         slot: known,
     };
     while let Some(slot) = due_after(last.slot) {
-        last = Last {
+        last = LatestSlots {
             before: last.slot,
             slot,
         };
@@ -188,7 +188,7 @@ mod tests {
         assert_eq!(due.newest, Timestamp(20 * MINUTE));
         assert_eq!(
             due.older,
-            Some(Missed {
+            Some(MissedSlots {
                 first: Timestamp(11 * MINUTE),
                 last: Timestamp(19 * MINUTE),
                 count: 9,

@@ -41,13 +41,13 @@ const UNKNOWN_STEP: u64 = STEPS / 2;
 
 /// The load of a node, independent of what is to be placed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Burden {
+struct NodeLoad {
     memory: u64,
     cpu: u64,
     instances: usize,
 }
 
-impl Burden {
+impl NodeLoad {
     fn of(load: Load, promised: u64, starting: u64, instances: usize) -> Self {
         let assumed = starting.saturating_mul(ASSUMED_MEMORY_BYTES);
         let used = load
@@ -94,8 +94,8 @@ impl Candidate {
         self.load.has_room_for(package_bytes, count)
     }
 
-    fn burden(&self) -> Burden {
-        Burden::of(self.load, self.promised, self.starting, self.instances)
+    fn burden(&self) -> NodeLoad {
+        NodeLoad::of(self.load, self.promised, self.starting, self.instances)
     }
 }
 
@@ -110,9 +110,9 @@ type Request = (String, String, String, Option<String>, Option<String>);
 /// A stored burden may be too small, because burdens grow during a plan. It is corrected when the node's turn comes.
 /// It is never too large.
 #[derive(Clone, Debug, Default)]
-struct Suited {
-    zones: BTreeMap<Zone, BTreeSet<(Burden, NodeId)>>,
-    burdens: BTreeMap<NodeId, Burden>,
+struct SuitableNodes {
+    zones: BTreeMap<Zone, BTreeSet<(NodeLoad, NodeId)>>,
+    burdens: BTreeMap<NodeId, NodeLoad>,
 }
 
 /// The requirements for placing instances.
@@ -132,7 +132,7 @@ pub(crate) struct PlacementRequest<'a> {
 pub(crate) struct Candidates {
     nodes: BTreeMap<NodeId, Candidate>,
     zones: BTreeMap<Option<String>, Zone>,
-    suited: BTreeMap<Request, Suited>,
+    suited: BTreeMap<Request, SuitableNodes>,
     /// Nodes that the last plan chose, whether or not it was applied.
     chosen: BTreeSet<NodeId>,
 }
@@ -219,8 +219,8 @@ impl State {
     }
 }
 
-impl Suited {
-    fn set(&mut self, node: NodeId, zone: Zone, burden: Burden) {
+impl SuitableNodes {
+    fn set(&mut self, node: NodeId, zone: Zone, burden: NodeLoad) {
         let order = self.zones.entry(zone).or_default();
         if let Some(before) = self.burdens.insert(node, burden) {
             order.remove(&(before, node));
@@ -229,7 +229,7 @@ impl Suited {
     }
 
     /// A burden that has decreased must be updated immediately.
-    fn relieve(&mut self, node: NodeId, zone: Zone, burden: Burden) {
+    fn relieve(&mut self, node: NodeId, zone: Zone, burden: NodeLoad) {
         if self.burdens.get(&node).is_some_and(|known| burden < *known) {
             self.set(node, zone, burden);
         }

@@ -9,7 +9,7 @@ use common::instance::{InstanceGoal, InstanceState};
 use common::protocol::ProtocolVersion;
 use common::time::{Span, Timestamp};
 
-use super::crew::Crew;
+use super::ranking::RankedInstances;
 use crate::limits::RESTARTS_ON_ONE_NODE;
 use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::instances::{Exposure, Instance};
@@ -74,7 +74,7 @@ impl State {
             };
         };
         let quantity = usize::try_from(version.quantity(&spec.name)).unwrap_or(usize::MAX);
-        let crew = Crew::new(self, spec, goal, assigned);
+        let crew = RankedInstances::new(self, spec, goal, assigned);
         if spec.exclusive {
             crew.exclusive_desire(goal, quantity)
         } else {

@@ -1,6 +1,6 @@
 //! Adds instances: a planned placement is checked again, and becomes a record.
 //!
-//! A plan places many instances of a type in a row. What they have in common is computed only once ([`Placing`]).
+//! A plan places many instances of a type in a row. What they have in common is computed only once ([`PlacementCache`]).
 
 use common::application::InstanceTypeSpec;
 use common::id::{ApplicationId, Generation, InstanceId, InstanceTypeName, NodeId, VersionNumber};
@@ -10,7 +10,7 @@ use crate::nodes::suits;
 use crate::records::applications::{Application, Version};
 use crate::records::instances::{Exposure, Instance, Seen};
 use crate::records::outcome::{Rejection, stale};
-use crate::transition::{Placing, Transition};
+use crate::transition::{PlacementCache, Transition};
 
 impl Transition<'_> {
     /// Adds an instance if one is missing and the node can run it.
@@ -75,7 +75,7 @@ impl Transition<'_> {
 
     fn is_placing(
         &self,
-        placing: &Placing,
+        placing: &PlacementCache,
         id: ApplicationId,
         number: VersionNumber,
         instance_type: &InstanceTypeName,
@@ -92,7 +92,7 @@ impl Transition<'_> {
         id: ApplicationId,
         number: VersionNumber,
         instance_type: &InstanceTypeName,
-    ) -> Option<Placing> {
+    ) -> Option<PlacementCache> {
         let application = self.state.applications.get(&id)?;
         let version = application.versions.get(&number)?;
         version.package.as_ref()?;
@@ -100,7 +100,7 @@ impl Transition<'_> {
         let position = types.position(|spec| spec.name == *instance_type)?;
         let spec = version.spec.instance_types.get(position)?;
         let desire = self.state.desire(application, version, spec);
-        Some(Placing {
+        Some(PlacementCache {
             application: id,
             version: number,
             position,
@@ -111,7 +111,7 @@ impl Transition<'_> {
 
     fn placed_type(
         &self,
-        placing: &Placing,
+        placing: &PlacementCache,
     ) -> Option<(&Application, &Version, &InstanceTypeSpec)> {
         let application = self.state.applications.get(&placing.application)?;
         let version = application.versions.get(&placing.version)?;
@@ -122,7 +122,7 @@ impl Transition<'_> {
     /// The goal of a new instance. None if the node cannot run it.
     ///
     /// An instance that may run next to others starts immediately. An exclusive one waits for its turn.
-    fn goal_at_once(&self, placing: &Placing, node: NodeId) -> Option<InstanceGoal> {
+    fn goal_at_once(&self, placing: &PlacementCache, node: NodeId) -> Option<InstanceGoal> {
         let (application, version, spec) = self.placed_type(placing)?;
         let record = self.state.nodes.get(&node)?;
         let is_feasible = record.takes_instances()

@@ -52,14 +52,14 @@ pub struct Acme {
     pub port: u16,
     /// The customer account that some authorities require.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub customer: Option<Customer>,
+    pub customer: Option<ExternalAccount>,
     /// The cluster's account, once it exists.
     pub account: Option<Account>,
 }
 
 /// An existing customer account at an authority (external account binding).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Customer {
+pub struct ExternalAccount {
     /// The ID of its key.
     pub key_id: String,
     /// The key, in base64url as authorities show it.
@@ -180,11 +180,11 @@ impl Certificates {
     #[must_use]
     pub(crate) fn by_name(&self) -> ByName<'_> {
         let signer = self.authority.as_ref().map(Authority::name);
-        let mut all: BTreeMap<&str, Ranked<'_>> = BTreeMap::new();
+        let mut all: BTreeMap<&str, RankedCertificate<'_>> = BTreeMap::new();
         for known in self.known.values() {
             // A certificate of the former authority serves until the present one has signed another.
             let is_former = signer.is_some() && known.signer.is_some() && known.signer != signer;
-            let ranked = Ranked { known, is_former };
+            let ranked = RankedCertificate { known, is_former };
             for name in &known.names {
                 let best = all.entry(name).or_insert(ranked);
                 if best.rank() < ranked.rank() {
@@ -198,13 +198,13 @@ impl Certificates {
 
 /// A certificate that competes with others for the same name.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ranked<'state> {
+pub(crate) struct RankedCertificate<'state> {
     pub(crate) known: &'state KnownCertificate,
     /// True if another authority has replaced its signer.
     pub(crate) is_former: bool,
 }
 
-impl Ranked<'_> {
+impl RankedCertificate<'_> {
     /// The rank of a certificate. For each name, the highest is served.
     fn rank(&self) -> (bool, Timestamp) {
         (!self.is_former, self.known.until)
@@ -213,17 +213,17 @@ impl Ranked<'_> {
 
 /// Finds the certificate of a hostname.
 #[derive(Debug)]
-pub(crate) struct ByName<'state>(BTreeMap<&'state str, Ranked<'state>>);
+pub(crate) struct ByName<'state>(BTreeMap<&'state str, RankedCertificate<'state>>);
 
 impl<'state> ByName<'state> {
     /// Returns the certificate that covers a hostname or wildcard and expires last.
-    pub(crate) fn of(&self, name: &str) -> Option<Ranked<'state>> {
+    pub(crate) fn of(&self, name: &str) -> Option<RankedCertificate<'state>> {
         let wildcard = name
             .split_once('.')
             .map(|(_, parent)| format!("*.{parent}"));
         let names = [Some(name), wildcard.as_deref()].into_iter().flatten();
         let found = names.filter_map(|name| self.0.get(name).copied());
-        found.max_by_key(Ranked::rank)
+        found.max_by_key(RankedCertificate::rank)
     }
 
     /// The names that routers serve with this certificate. One for the name itself takes precedence over one for its

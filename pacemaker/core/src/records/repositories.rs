@@ -26,7 +26,7 @@ pub struct Repository {
     pub secrets: Sealed,
     /// The pending fetches, by [`BRANCH`] or pull request.
     #[serde(default)]
-    pub wanted: BTreeMap<u64, Wanted>,
+    pub wanted: BTreeMap<u64, PendingFetch>,
     /// The results of the last fetches, newest last.
     #[serde(default)]
     pub fetches: Vec<FetchRecord>,
@@ -34,7 +34,7 @@ pub struct Repository {
 
 /// A pending fetch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Wanted {
+pub struct PendingFetch {
     /// The time of the last request. A fetch that began before it is not sufficient.
     pub asked: Generation,
     /// The branch of a pull request.

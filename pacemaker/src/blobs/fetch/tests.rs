@@ -4,7 +4,7 @@ use futures_util::TryStreamExt as _;
 use tokio::time::timeout;
 
 use super::*;
-use crate::blobs::fake_http_peer::{FakePeer, Manner, deaf, group, nobody, put, store};
+use crate::blobs::fake_http_peer::{FakePeer, PeerBehavior, deaf, group, nobody, put, store};
 
 const SOON: Duration = Duration::from_secs(15);
 
@@ -12,17 +12,17 @@ const SOON: Duration = Duration::from_secs(15);
 async fn package_comes_from_whoever_has_it_sound() {
     let (_directory, mine) = store();
     let peers = [
-        FakePeer::start(Manner::Lies).await,
-        FakePeer::start(Manner::BreaksOff(1)).await,
-        FakePeer::start(Manner::Well).await,
-        FakePeer::start(Manner::Lies).await,
+        FakePeer::start(PeerBehavior::Lies).await,
+        FakePeer::start(PeerBehavior::BreaksOff(1)).await,
+        FakePeer::start(PeerBehavior::Well).await,
+        FakePeer::start(PeerBehavior::Lies).await,
     ];
     let mut package = None;
     for peer in &peers {
         package = Some(put(&peer.store).await);
     }
     let package = package.unwrap();
-    let empty = FakePeer::start(Manner::Well).await;
+    let empty = FakePeer::start(PeerBehavior::Well).await;
     let mut addresses = vec![nobody().await, empty.address];
     addresses.extend(peers.iter().map(|peer| peer.address));
     let fetches = fetches(&mine, &addresses);
@@ -40,8 +40,8 @@ async fn package_comes_from_whoever_has_it_sound() {
 #[tokio::test]
 async fn package_that_is_lacking_is_passed_on_from_a_peer() {
     let (_directory, mine) = store();
-    let empty = FakePeer::start(Manner::Well).await;
-    let peer = FakePeer::start(Manner::Well).await;
+    let empty = FakePeer::start(PeerBehavior::Well).await;
+    let peer = FakePeer::start(PeerBehavior::Well).await;
     let package = put(&peer.store).await;
     let fetches = fetches(&mine, &[nobody().await, empty.address, peer.address]);
 
@@ -59,7 +59,7 @@ async fn package_that_is_lacking_is_passed_on_from_a_peer() {
 #[tokio::test]
 async fn package_that_nobody_has_is_said_to_be_nowhere() {
     let (_directory, mine) = store();
-    let empty = FakePeer::start(Manner::Well).await;
+    let empty = FakePeer::start(PeerBehavior::Well).await;
     let (_listener, deaf) = deaf().await;
     let package = put(&store().1).await;
 

@@ -38,7 +38,7 @@ pub(super) enum Extent {
 
 /// The leader's answer to a forwarded append.
 #[derive(Debug)]
-pub(crate) struct Forwarded {
+pub(crate) struct ForwardOutcome {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
@@ -52,7 +52,7 @@ impl JobLogs {
         job: JobId,
         offset: u64,
         piece: Bytes,
-    ) -> Option<Forwarded> {
+    ) -> Option<ForwardOutcome> {
         let path = jobs::APPEND_LOG.path_to(&job);
         let peers = &self.inner.peers;
         let request = peers.request(leader, Method::POST, &path).ok()?;
@@ -66,7 +66,7 @@ impl JobLogs {
             .ok()?;
         let (status, headers) = (answer.status(), answer.headers().clone());
         let body = answer.bytes().await.ok()?;
-        Some(Forwarded {
+        Some(ForwardOutcome {
             status,
             headers,
             body,

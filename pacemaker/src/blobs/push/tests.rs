@@ -3,7 +3,7 @@
 use tokio::time::timeout;
 
 use super::*;
-use crate::blobs::fake_http_peer::{FakePeer, Manner, deaf, group, nobody, put, store};
+use crate::blobs::fake_http_peer::{FakePeer, PeerBehavior, deaf, group, nobody, put, store};
 
 /// Shorter than the time for which a silent peer is waited for.
 const SOON: Duration = Duration::from_secs(15);
@@ -12,8 +12,8 @@ const SOON: Duration = Duration::from_secs(15);
 async fn majority_is_enough_whatever_the_others_do() {
     let (_directory, store) = store();
     let package = put(&store).await;
-    let one = FakePeer::start(Manner::Well).await;
-    let other = FakePeer::start(Manner::BreaksOff(1)).await;
+    let one = FakePeer::start(PeerBehavior::Well).await;
+    let other = FakePeer::start(PeerBehavior::BreaksOff(1)).await;
     let (_listener, deaf) = deaf().await;
     let voters = [deaf, one.address, nobody().await, other.address];
     let pushes = Pushes::new(store, group(&voters));
@@ -34,7 +34,7 @@ async fn peer_that_breaks_off_is_sent_the_rest() {
     let (_directory, store) = store();
     let package = put(&store).await;
     // Half of the rest arrives each time, so the peer always makes progress.
-    let peer = FakePeer::start(Manner::BreaksOff(3 + ATTEMPTS)).await;
+    let peer = FakePeer::start(PeerBehavior::BreaksOff(3 + ATTEMPTS)).await;
     let pushes = Pushes::new(store, group(&[peer.address]));
 
     timeout(SOON, pushes.to_majority(&package))
@@ -49,8 +49,8 @@ async fn peer_that_breaks_off_is_sent_the_rest() {
 async fn without_a_majority_it_says_how_many_there_are() {
     let (_directory, store) = store();
     let package = put(&store).await;
-    let one = FakePeer::start(Manner::Well).await;
-    let full = FakePeer::start(Manner::Full).await;
+    let one = FakePeer::start(PeerBehavior::Well).await;
+    let full = FakePeer::start(PeerBehavior::Full).await;
     let voters = [one.address, full.address, nobody().await, nobody().await];
     let pushes = Pushes::new(store.clone(), group(&voters));
 
@@ -83,7 +83,7 @@ async fn damaged_package_is_not_pushed_and_goes() {
     let mut bytes = std::fs::read(&path).unwrap();
     bytes[100] ^= 1;
     std::fs::write(&path, bytes).unwrap();
-    let peer = FakePeer::start(Manner::Well).await;
+    let peer = FakePeer::start(PeerBehavior::Well).await;
     let pushes = Pushes::new(store.clone(), group(&[peer.address]));
 
     let error = timeout(SOON, pushes.to_majority(&package))

@@ -22,7 +22,7 @@ const PIECE_INTERVAL: Duration = Duration::from_millis(20);
 /// The time between the starts of two passes over all files: damage is found within a day.
 const PASS_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
-struct Reading {
+struct VerifyingReader {
     store: Store,
     digest: Digest,
     file: File,
@@ -49,14 +49,17 @@ impl Store {
             return Ok(None);
         }
         file.seek(io::SeekFrom::Start(offset)).await?;
-        let reading = Reading {
+        let reading = VerifyingReader {
             store: self.clone(),
             digest: digest.clone(),
             file,
             hasher: (offset == 0).then(Hasher::default),
             left: size.saturating_sub(offset),
         };
-        Ok(Some(Box::pin(stream::try_unfold(reading, Reading::next))))
+        Ok(Some(Box::pin(stream::try_unfold(
+            reading,
+            VerifyingReader::next,
+        ))))
     }
 
     /// Opens a complete file for callers that verify the result themselves; none if it is not here.
@@ -111,7 +114,7 @@ impl Store {
     }
 }
 
-impl Reading {
+impl VerifyingReader {
     async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
         let mut piece = BytesMut::with_capacity(READ_BYTES);
         let limit = self.left.min(READ_BYTES as u64);

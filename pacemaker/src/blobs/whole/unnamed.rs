@@ -19,7 +19,7 @@ const LOOK_BYTES: u64 = 16 << 20;
 
 /// A file that is deleted unless it is renamed to its digest.
 #[derive(Debug)]
-struct Unnamed {
+struct UnnamedFile {
     store: Store,
     path: PathBuf,
     file: File,
@@ -38,7 +38,7 @@ impl Store {
         mut body: impl Stream<Item = Result<Bytes, E>> + Unpin,
     ) -> Result<PackageReference, ReceiveError> {
         let store = self.clone();
-        let mut unnamed = blocking(move || Unnamed::begin(store)).await?;
+        let mut unnamed = blocking(move || UnnamedFile::begin(store)).await?;
         while let Some(piece) = body.next().await {
             let piece = piece.map_err(|error| ReceiveError::Io(error.into()))?;
             if unnamed.length + piece.len() as u64 > most {
@@ -56,7 +56,7 @@ impl Store {
     }
 }
 
-impl Unnamed {
+impl UnnamedFile {
     fn begin(store: Store) -> io::Result<Self> {
         let name =
             random_key().ok_or_else(|| io::Error::other("could not generate random bytes"))?;
@@ -84,7 +84,7 @@ impl Unnamed {
     }
 }
 
-impl Drop for Unnamed {
+impl Drop for UnnamedFile {
     fn drop(&mut self) {
         if let Err(error) = remove_file(&self.path)
             && error.kind() != io::ErrorKind::NotFound

@@ -42,14 +42,14 @@ enum Subject {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Wrong {
+struct FailedLogins {
     count: u32,
     last: Instant,
 }
 
 /// Counts wrong passwords.
 #[derive(Debug, Default)]
-pub(crate) struct Guesses(Mutex<HashMap<Subject, Wrong>>);
+pub(crate) struct Guesses(Mutex<HashMap<Subject, FailedLogins>>);
 
 impl Guesses {
     /// Counts an attempt as wrong before the password is checked, or says how long to wait.
@@ -106,13 +106,13 @@ impl Guesses {
     }
 }
 
-impl Wrong {
+impl FailedLogins {
     fn is_kept(self, now: Instant) -> bool {
         now.saturating_duration_since(self.last) < KEPT
     }
 }
 
-type Counts = HashMap<Subject, Wrong>;
+type Counts = HashMap<Subject, FailedLogins>;
 
 /// How long the next attempt still has to wait.
 fn left(counts: &Counts, subject: &Subject, free: u32, now: Instant) -> Option<Duration> {
@@ -133,7 +133,7 @@ fn count(counts: &mut Counts, subjects: impl IntoIterator<Item = Subject>, now: 
         counts.retain(|_, wrong| wrong.last > cut);
     }
     for subject in subjects {
-        let wrong = counts.entry(subject).or_insert(Wrong {
+        let wrong = counts.entry(subject).or_insert(FailedLogins {
             count: 0,
             last: now,
         });

@@ -119,9 +119,9 @@ pub(super) fn not_seen() -> Failure {
 
 /// When the use of each token was last recorded.
 #[derive(Debug, Default)]
-pub(crate) struct Uses(Mutex<BTreeMap<TokenId, Timestamp>>);
+pub(crate) struct TokenUses(Mutex<BTreeMap<TokenId, Timestamp>>);
 
-impl Uses {
+impl TokenUses {
     /// The token, if its use should be recorded now.
     pub(super) fn is_due(&self, user: &User, now: Timestamp) -> Option<TokenId> {
         let token = user.holder.token?;

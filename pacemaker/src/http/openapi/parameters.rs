@@ -15,12 +15,15 @@ use common::person::PersonName;
 use schemars::SchemaGenerator;
 use serde_json::{Value, json};
 
-use crate::http::endpoint::Declared;
+use crate::http::endpoint::EndpointDeclaration;
 use crate::http::extract::KEY_MAX_CHARACTERS;
 use crate::http::openapi::schemas::without_links;
 
 /// All parameters of an endpoint.
-pub(super) fn parameters(endpoint: &Declared, generator: &mut SchemaGenerator) -> Vec<Value> {
+pub(super) fn parameters(
+    endpoint: &EndpointDeclaration,
+    generator: &mut SchemaGenerator,
+) -> Vec<Value> {
     let names = endpoint.path.split('/');
     let names = names.filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
     let mut parameters: Vec<Value> = names

@@ -186,7 +186,7 @@ impl Dialer {
             .state
             .send_replace(State::Up(Arc::clone(&connection)));
         // This also runs if the peer moves or the link ends, which drops this future halfway.
-        let _closing = Closing(&connection);
+        let _closing = CloseGuard(&connection);
         let heard = AtomicU64::new(0);
         let (reader, writer) = tokio::io::split(stream);
         tokio::select! {
@@ -232,9 +232,9 @@ impl Dialer {
 }
 
 /// Fails all requests that wait for an answer on a connection, once it is dropped.
-struct Closing<'a>(&'a Connection);
+struct CloseGuard<'a>(&'a Connection);
 
-impl Drop for Closing<'_> {
+impl Drop for CloseGuard<'_> {
     fn drop(&mut self) {
         let waiting = {
             let mut pending = self.0.pending();

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use super::places::{EntryLocation, Places};
+use super::locations::{EntryLocation, EntryLocations};
 use super::segments::Segments;
 use crate::raft::types::{self, Entry, damaged};
 
@@ -13,14 +13,14 @@ use crate::raft::types::{self, Entry, damaged};
 #[derive(Debug)]
 pub(super) struct Disk {
     segments: Arc<dyn Segments>,
-    places: Mutex<Places>,
+    places: Mutex<EntryLocations>,
     /// Bytes that are reserved for the log and not written yet.
     kept_room: Arc<AtomicU64>,
 }
 
 impl Disk {
     /// A disk with these entries.
-    pub(super) fn new(segments: Arc<dyn Segments>, places: Places) -> Self {
+    pub(super) fn new(segments: Arc<dyn Segments>, places: EntryLocations) -> Self {
         Self {
             segments,
             places: Mutex::new(places),
@@ -73,7 +73,7 @@ impl Disk {
         self.kept_room.store(room, Ordering::Relaxed);
     }
 
-    pub(super) fn places(&self) -> MutexGuard<'_, Places> {
+    pub(super) fn places(&self) -> MutexGuard<'_, EntryLocations> {
         self.places
             .lock()
             .expect("nothing panics while holding this lock")

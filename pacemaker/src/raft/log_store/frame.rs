@@ -129,7 +129,7 @@ fn at(salt: u64, bytes: &[u8], at: usize) -> Option<Frame> {
 
 /// What was found in a segment.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Scanned {
+pub(super) struct SegmentScan {
     /// The complete frames from its beginning, without seals.
     pub(super) frames: Vec<Frame>,
     /// Where the next frame goes: behind the last one, in place of its seal.
@@ -141,7 +141,7 @@ pub(super) struct Scanned {
 }
 
 /// Reads the frames of a segment. The first must have the number `next`, if that is known.
-pub(super) fn scan(salt: u64, bytes: &[u8], mut next: Option<u64>) -> Scanned {
+pub(super) fn scan(salt: u64, bytes: &[u8], mut next: Option<u64>) -> SegmentScan {
     let mut frames = Vec::new();
     let mut end = 0;
     let mut seal = 0;
@@ -162,7 +162,7 @@ pub(super) fn scan(salt: u64, bytes: &[u8], mut next: Option<u64>) -> Scanned {
     let is_damaged = !is_clean
         && (seal == 0 && was_whole(salt, bytes, end, next)
             || has_frame_behind(salt, bytes, end + seal, next));
-    Scanned {
+    SegmentScan {
         frames,
         end,
         is_clean,

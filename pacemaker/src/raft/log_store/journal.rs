@@ -10,7 +10,7 @@ use host::is_full;
 
 use super::disk::Disk;
 use super::frame::{self, HEAD_BYTES};
-use super::places::EntryLocation;
+use super::locations::EntryLocation;
 use super::record::{self, Summary};
 use super::write::Write;
 
@@ -48,7 +48,7 @@ pub(super) struct Journal {
 
 /// The result of writing a batch.
 #[derive(Debug)]
-pub(super) enum Written {
+pub(super) enum WriteResult {
     /// It is on disk.
     Done,
     /// It needs another segment, for which the disk has no room at the moment. Existing segments have their room
@@ -60,13 +60,13 @@ pub(super) enum Written {
 type Gathered = (u64, Range<usize>);
 
 impl Journal {
-    /// Writes a batch. After [`Written::Done`], all of it is on disk. After [`Written::NoRoom`], nothing has happened.
+    /// Writes a batch. After [`WriteResult::Done`], all of it is on disk. After [`WriteResult::NoRoom`], nothing has happened.
     /// After an error, nothing more may be written.
     pub(super) fn write(
         &mut self,
         batch: &[Write],
         committed: Option<&[u8]>,
-    ) -> io::Result<Written> {
+    ) -> io::Result<WriteResult> {
         let mut frame = std::mem::take(&mut self.frame);
         // Leaves room at the front for the summary that begins a segment.
         let room = record::summary_length(&self.summary);
@@ -75,14 +75,14 @@ impl Journal {
         let gathered = gather(&mut frame, batch, committed);
         if frame.len() == room + HEAD_BYTES {
             // An empty frame would be a seal.
-            return Ok(Written::Done);
+            return Ok(WriteResult::Done);
         }
         self.disk.places().check(batch)?;
         let longest = frame::length_of(frame.len() - HEAD_BYTES) as u64;
         let end_with_seal = |offset: u64| frame::start_from(offset + longest) + HEAD_BYTES as u64;
         if end_with_seal(self.offset) > self.length {
             match self.turn(end_with_seal(0)) {
-                Err(error) if is_full(&error) => return Ok(Written::NoRoom(error)),
+                Err(error) if is_full(&error) => return Ok(WriteResult::NoRoom(error)),
                 turned => turned?,
             }
         }
@@ -106,7 +106,7 @@ impl Journal {
         if frame.capacity() <= FRAME_KEPT_BYTES {
             self.frame = frame;
         }
-        Ok(Written::Done)
+        Ok(WriteResult::Done)
     }
 
     /// Writes the seal behind the last frame, for when nothing else follows soon.

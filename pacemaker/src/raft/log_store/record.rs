@@ -115,7 +115,7 @@ pub(super) fn read(
     payload: &[u8],
     mut each: impl FnMut(Record<'_>) -> io::Result<()>,
 ) -> io::Result<()> {
-    let mut rest = Rest(payload);
+    let mut rest = UnreadBytes(payload);
     while !rest.0.is_empty() {
         let record = match rest.number(|rest| rest.try_get_u8())? {
             SUMMARY => Record::Summary {
@@ -154,9 +154,9 @@ pub(super) fn read(
 }
 
 /// The part that has not been read yet.
-struct Rest<'a>(&'a [u8]);
+struct UnreadBytes<'a>(&'a [u8]);
 
-impl<'a> Rest<'a> {
+impl<'a> UnreadBytes<'a> {
     fn number<T>(
         &mut self,
         take: impl FnOnce(&mut &'a [u8]) -> Result<T, bytes::TryGetError>,

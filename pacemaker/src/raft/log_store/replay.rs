@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::disk::Disk;
-use super::frame::{self, HEAD_BYTES, Scanned};
+use super::frame::{self, HEAD_BYTES, SegmentScan};
 use super::journal::{Journal, Lengths};
-use super::places::{EntryLocation, Places};
+use super::locations::{EntryLocation, EntryLocations};
 use super::record::{self, Record, Summary};
 use super::segments::{Directory, FORMAT_VERSION, Segments};
 use super::tail::Tail;
@@ -53,14 +53,14 @@ pub(crate) enum OpenError {
 }
 
 /// A log that has been opened.
-pub(super) struct Opened {
+pub(super) struct OpenedLog {
     pub(super) disk: Arc<Disk>,
     pub(super) tail: Tail,
     pub(super) journal: Journal,
 }
 
 /// Opens the log in the directory at `path`, or creates an empty one. Reads and checks all of it.
-pub(super) fn open(path: &Path, lengths: Lengths) -> Result<Opened, OpenError> {
+pub(super) fn open(path: &Path, lengths: Lengths) -> Result<OpenedLog, OpenError> {
     let (directory, salt) = Directory::open(path, lengths.first)?;
     open_segments(path, Arc::new(directory), salt, lengths)
 }
@@ -71,7 +71,7 @@ pub(super) fn open_segments(
     segments: Arc<dyn Segments>,
     salt: u64,
     lengths: Lengths,
-) -> Result<Opened, OpenError> {
+) -> Result<OpenedLog, OpenError> {
     let failed = |source: io::Error| {
         let path = path.to_owned();
         // A disk that fails says nothing about the log, so nobody may be told to remove the log.
@@ -90,17 +90,17 @@ pub(super) fn open_segments(
 /// The log as read from its segments, one after the other.
 #[derive(Debug, Default)]
 struct Replay {
-    places: Places,
+    places: EntryLocations,
     summary: Summary,
     purged: Option<u64>,
     /// The number of the next frame; `None` before the first.
     next: Option<u64>,
     /// The last segment.
-    last: Last,
+    last: LastSegment,
 }
 
 #[derive(Debug, Default)]
-struct Last {
+struct LastSegment {
     number: u64,
     bytes: Vec<u8>,
     /// Where its frames end.
@@ -129,7 +129,7 @@ impl Replay {
                     "segment {number} is damaged at byte {end}"
                 )));
             }
-            replay.last = Last {
+            replay.last = LastSegment {
                 number: *number,
                 bytes,
                 end: scanned.end,
@@ -143,7 +143,7 @@ impl Replay {
     }
 
     /// Replays one segment.
-    fn segment(&mut self, number: u64, salt: u64, bytes: &[u8]) -> io::Result<Scanned> {
+    fn segment(&mut self, number: u64, salt: u64, bytes: &[u8]) -> io::Result<SegmentScan> {
         let scanned = frame::scan(salt, bytes, self.next);
         if scanned.is_damaged {
             let end = scanned.end;
@@ -216,7 +216,7 @@ impl Replay {
         segments: Arc<dyn Segments>,
         salt: u64,
         lengths: Lengths,
-    ) -> io::Result<Opened> {
+    ) -> io::Result<OpenedLog> {
         let first = self.purged.map_or(0, |purged| purged + 1);
         if let Some(purged) = self.purged {
             // Segments that should have been removed may still be there.
@@ -249,7 +249,7 @@ impl Replay {
             tail.load(entry, bytes);
         }
         let disk = Arc::new(disk);
-        let Last {
+        let LastSegment {
             number,
             mut bytes,
             end,
@@ -278,7 +278,7 @@ impl Replay {
         journal.seal()?;
         disk.segments().flush(number)?;
         disk.has_left(journal.length.saturating_sub(journal.offset));
-        Ok(Opened {
+        Ok(OpenedLog {
             journal,
             disk,
             tail,

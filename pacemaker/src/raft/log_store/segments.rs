@@ -74,20 +74,20 @@ pub(crate) trait Segments: fmt::Debug + Send + Sync {
 pub(super) struct Directory {
     path: PathBuf,
     open: Mutex<BTreeMap<u64, Arc<File>>>,
-    spare: Mutex<Option<Spare>>,
+    spare: Mutex<Option<SpareSegment>>,
     /// Locked while this is open.
     _lock: File,
 }
 
 /// A segment that was created in advance, or is still being created.
 #[derive(Debug)]
-struct Spare {
+struct SpareSegment {
     length: u64,
     /// `None` if an earlier process created it.
     making: Option<JoinHandle<io::Result<()>>>,
 }
 
-impl Spare {
+impl SpareSegment {
     /// True if it exists, or will soon.
     fn is_made(&self, path: &Path) -> bool {
         let is_being_made = |making: &JoinHandle<_>| !making.is_finished();
@@ -235,7 +235,7 @@ impl Segments for Directory {
             .spawn(move || make_spare(&path, length));
         match making {
             Ok(making) => {
-                *spare = Some(Spare {
+                *spare = Some(SpareSegment {
                     length,
                     making: Some(making),
                 });
@@ -273,7 +273,7 @@ fn name(number: u64) -> String {
 
 /// Makes durable what a killed process may have left in memory, and removes what it left half done. Returns the spare
 /// segment if that is complete, because a full disk may have no room for another.
-fn prepare(path: &Path) -> io::Result<Option<Spare>> {
+fn prepare(path: &Path) -> io::Result<Option<SpareSegment>> {
     let spare = path.join(SPARE);
     let length = fs::metadata(&spare).map_or(0, |spare| spare.len());
     let is_whole = length == LENGTHS.others;
@@ -291,7 +291,7 @@ fn prepare(path: &Path) -> io::Result<Option<Spare>> {
     }
     sync_directory(path)?;
     path.parent().map_or(Ok(()), sync_directory)?;
-    Ok(is_whole.then_some(Spare {
+    Ok(is_whole.then_some(SpareSegment {
         length,
         making: None,
     }))

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-use super::pen::Pen;
+use super::appender::Appender;
 use super::write::Write;
 #[cfg(test)]
 use crate::raft::simulation::runtime::pass;
@@ -31,14 +31,14 @@ impl Wake for Unpark {
 
 /// Writes what waits. It runs on a thread; in a simulation, it is a task.
 pub(crate) struct Writer {
-    pen: Pen,
+    pen: Appender,
     waiting: mpsc::Receiver<Write>,
     /// What goes into the next frame.
     batch: Vec<Write>,
 }
 
 impl Writer {
-    pub(super) fn new(pen: Pen, waiting: mpsc::Receiver<Write>) -> Self {
+    pub(super) fn new(pen: Appender, waiting: mpsc::Receiver<Write>) -> Self {
         Self {
             pen,
             waiting,

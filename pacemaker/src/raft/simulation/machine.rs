@@ -19,7 +19,7 @@ use crate::raft::log_store::{LogStore, SegmentLengths, Segments as _};
 use crate::raft::simulation::disk::{Disk, Stop};
 use crate::raft::simulation::network::{Connections, Network};
 use crate::raft::simulation::runtime::{Process, pass};
-use crate::raft::simulation::shelf::Shelf;
+use crate::raft::simulation::snapshots::SimulatedSnapshots;
 use crate::raft::simulation::watched::Watched;
 use crate::raft::simulation::witness::Witness;
 use crate::raft::snapshot_files::SnapshotFiles;
@@ -45,7 +45,7 @@ const EPOCH_MS: i64 = 1_700_000_000_000;
 pub(crate) struct Machine {
     pub(crate) id: u64,
     pub(crate) disk: Disk,
-    pub(crate) shelf: Shelf,
+    pub(crate) shelf: SimulatedSnapshots,
     network: Arc<Network>,
     /// How wrong its wall clock is.
     wall: Mutex<Wall>,
@@ -87,7 +87,7 @@ impl Machine {
         let machine = Arc::new(Self {
             id,
             disk: Disk::new(Arc::clone(&network.random)),
-            shelf: Shelf::default(),
+            shelf: SimulatedSnapshots::default(),
             had_log: AtomicBool::new(false),
             wall: Mutex::new(Wall {
                 ahead: network.random.within(0..2_000).cast_signed(),

@@ -24,7 +24,7 @@ use crate::raft::simulation::machine::{Machine, Running};
 use crate::raft::simulation::random::Random;
 use crate::raft::simulation::runtime::{pass, spawn};
 use crate::raft::simulation::witness::Witness;
-use crate::raft::types::{Seat, SnapshotBytes, TypeConfig};
+use crate::raft::types::{MemberNode, SnapshotBytes, TypeConfig};
 
 /// The number of the clients, which are close to every machine.
 pub(crate) const CLIENTS: u64 = 0;
@@ -223,7 +223,7 @@ pub(crate) struct Connections {
 impl RaftNetworkFactory<TypeConfig> for Connections {
     type Network = Connection;
 
-    async fn new_client(&mut self, target: u64, _seat: &Seat) -> Connection {
+    async fn new_client(&mut self, target: u64, _seat: &MemberNode) -> Connection {
         Connection {
             link: (self.from, target),
             network: Arc::clone(&self.network),

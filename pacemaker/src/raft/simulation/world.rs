@@ -18,7 +18,7 @@ use crate::raft::simulation::network::{CLIENTS, Network};
 use crate::raft::simulation::random::Random;
 use crate::raft::simulation::runtime::{pass, spawn};
 use crate::raft::simulation::witness::Witness;
-use crate::raft::types::Seat;
+use crate::raft::types::MemberNode;
 use pacemaker_core::records::cluster::ClusterSettings;
 
 /// How many clients work at the same time.
@@ -88,7 +88,7 @@ impl World {
     }
 
     async fn initialize(&self, members: &[u64]) {
-        let members: BTreeMap<u64, Seat> = members.iter().map(|&id| (id, seat(id))).collect();
+        let members: BTreeMap<u64, MemberNode> = members.iter().map(|&id| (id, seat(id))).collect();
         let made = self
             .network
             .call((CLIENTS, 1), HEALS_WITHIN, |running| async move {
@@ -381,8 +381,8 @@ impl World {
     }
 }
 
-fn seat(id: u64) -> Seat {
-    Seat {
+fn seat(id: u64) -> MemberNode {
+    MemberNode {
         address: id.to_string(),
         incarnation: String::new(),
     }

@@ -78,7 +78,7 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("get", cluster::PEER.path, Pacemakers),
     ("post", nodes::RENEW.path, Renewal),
     ("get", nodes::PACEMAKERS.path, Known),
-    ("get", nodes::DOOR.path, Nodes),
+    ("get", nodes::API_PROXY_KEY.path, Nodes),
     ("post", nodes::CLOCK.path, Nodes),
     ("post", nodes::LIST.path, Nodes),
     ("post", nodes::REPORT.path, Nodes),

@@ -13,14 +13,14 @@ const V4: &[u8] = &[192, 0, 2, 7, 192, 0, 2, 1, 0xc8, 0x22, 1, 0xbb];
 
 /// Checks that the header is understood, also with data after it, and that every part of it is recognized as a start.
 fn check(header: &[u8], client: Option<&str>) {
-    let whole = Look::Whole {
+    let whole = ParseOutcome::Whole {
         length: header.len(),
         client: client.map(|client| client.parse().unwrap()),
     };
     assert_eq!(look(header), whole);
     assert_eq!(look(&[header, b"GET / HTTP/1.1\r\n"].concat()), whole);
     for length in 0..header.len() {
-        assert_eq!(look(&header[..length]), Look::Partial, "{length}");
+        assert_eq!(look(&header[..length]), ParseOutcome::Partial, "{length}");
     }
 }
 
@@ -62,7 +62,7 @@ fn other_connections_begin_otherwise() {
         b"\x16\x03\x01",
         b"\r\nG",
     ] {
-        assert_eq!(look(other), Look::Absent);
+        assert_eq!(look(other), ParseOutcome::Absent);
     }
 }
 
@@ -83,7 +83,7 @@ fn malformed_headers_are_refused() {
         &format!("UNKNOWN {}\r\n", "x".repeat(100)),
     ] {
         let line = format!("PROXY {bad}");
-        assert_eq!(look(line.as_bytes()), Look::Malformed, "{line}");
+        assert_eq!(look(line.as_bytes()), ParseOutcome::Malformed, "{line}");
     }
     for bad in [
         binary(0x11, 0x11, V4),
@@ -94,7 +94,7 @@ fn malformed_headers_are_refused() {
         binary(0x21, 0x21, V4),
         binary(0x21, 0x11, &[0; HEADER_MAX_BYTES]),
     ] {
-        assert_eq!(look(&bad), Look::Malformed, "{bad:?}");
+        assert_eq!(look(&bad), ParseOutcome::Malformed, "{bad:?}");
     }
 }
 
@@ -102,7 +102,7 @@ proptest! {
     #[test]
     fn a_header_never_ends_behind_what_has_come(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
         for header in [[TEXT, &bytes].concat(), [BINARY, &bytes].concat(), bytes] {
-            if let Look::Whole { length, .. } = look(&header) {
+            if let ParseOutcome::Whole { length, .. } = look(&header) {
                 prop_assert!(length <= header.len());
             }
         }

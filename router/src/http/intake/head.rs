@@ -13,7 +13,7 @@ use bytes::Bytes;
 use http::Uri;
 use httparse::{EMPTY_HEADER, Error, Header, Request, Status};
 
-use crate::http::bypass::Meaning;
+use crate::http::bypass::OriginalHead;
 use crate::http::refusal::Refusal;
 
 /// The longest head of a request or response.
@@ -32,7 +32,7 @@ const METHOD_MAX_BYTES: usize = 64;
 
 /// The result of parsing the start of a stream.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Look {
+pub(super) enum ParseOutcome {
     /// The head is incomplete.
     Partial,
     /// hyper accepts the head, which has this length.
@@ -47,11 +47,11 @@ pub(super) struct StandIn {
     /// The length of the original head.
     pub(super) length: usize,
     pub(super) head: Vec<u8>,
-    pub(super) meaning: Option<Meaning>,
+    pub(super) meaning: Option<OriginalHead>,
 }
 
 /// Parses a stream that starts with a head.
-pub(super) fn look(bytes: &[u8]) -> Look {
+pub(super) fn look(bytes: &[u8]) -> ParseOutcome {
     let mut lines = [const { MaybeUninit::uninit() }; LINES_USUAL];
     let mut request = Request::new(&mut []);
     match request.parse_with_uninit_headers(bytes, &mut lines) {
@@ -60,9 +60,9 @@ pub(super) fn look(bytes: &[u8]) -> Look {
                 && request.path.is_some_and(|path| is_plain(path.as_bytes()))
                 && check_framing(&request).is_ok() =>
         {
-            Look::Plain(length)
+            ParseOutcome::Plain(length)
         }
-        Ok(Status::Partial) if bytes.len() < HEAD_MAX_BYTES => Look::Partial,
+        Ok(Status::Partial) if bytes.len() < HEAD_MAX_BYTES => ParseOutcome::Partial,
         Ok(_) | Err(_) => look_closer(bytes),
     }
 }
@@ -118,11 +118,11 @@ fn check_framing(request: &Request<'_, '_>) -> Result<(), Refusal> {
 }
 
 #[cold]
-fn look_closer(bytes: &[u8]) -> Look {
+fn look_closer(bytes: &[u8]) -> ParseOutcome {
     match stand_in(bytes) {
-        Ok(None) if bytes.len() < HEAD_MAX_BYTES => Look::Partial,
+        Ok(None) if bytes.len() < HEAD_MAX_BYTES => ParseOutcome::Partial,
         Ok(None) => refuse(bytes, Refusal::HeadTooLarge),
-        Ok(Some(stand_in)) => Look::Other(stand_in),
+        Ok(Some(stand_in)) => ParseOutcome::Other(stand_in),
         Err(refusal) => refuse(bytes, refusal),
     }
 }
@@ -167,7 +167,7 @@ fn stand_in(bytes: &[u8]) -> Result<Option<StandIn>, Refusal> {
     Ok(Some(StandIn {
         length: bytes.len() - lines.len() + length - before_lines,
         head,
-        meaning: meaning.map(Meaning::Target),
+        meaning: meaning.map(OriginalHead::Target),
     }))
 }
 
@@ -280,7 +280,7 @@ fn encoded(path: &[u8]) -> Vec<u8> {
 }
 
 /// Refuses a request, and keeps as much of it for the log as is readable.
-fn refuse(bytes: &[u8], refusal: Refusal) -> Look {
+fn refuse(bytes: &[u8], refusal: Refusal) -> ParseOutcome {
     let mut lines = bytes
         .split(|byte| *byte == b'\n')
         .map(|line| line.strip_suffix(b"\r").unwrap_or(line))
@@ -313,10 +313,10 @@ fn refuse(bytes: &[u8], refusal: Refusal) -> Look {
         b"\r\n\r\n",
     ]
     .concat();
-    Look::Other(StandIn {
+    ParseOutcome::Other(StandIn {
         length: bytes.len(),
         head,
-        meaning: Some(Meaning::Refused(refusal)),
+        meaning: Some(OriginalHead::Refused(refusal)),
     })
 }
 

@@ -8,11 +8,11 @@ use crate::http::refusal::Refusal;
 /// A stream, and what the handler reports after each of its heads.
 struct Talk {
     bytes: Vec<u8>,
-    follows: Vec<Follows>,
+    follows: Vec<BodyFraming>,
 }
 
 /// What hyper and the handler receive when the stream arrives in pieces of these lengths.
-fn drive(talk: &Talk, pieces: &[usize]) -> (Vec<u8>, Vec<Option<Meaning>>) {
+fn drive(talk: &Talk, pieces: &[usize]) -> (Vec<u8>, Vec<Option<OriginalHead>>) {
     let bypass = Bypass::default();
     let mut intake = Intake::http_1(Vec::new());
     let (mut given, mut meanings) = (Vec::new(), Vec::new());
@@ -49,20 +49,20 @@ fn talk() -> Talk {
     Talk {
         bytes: bytes.to_vec(),
         follows: vec![
-            Follows::Length(0),
-            Follows::Length(22),
-            Follows::Chunks,
-            Follows::Length(0),
+            BodyFraming::Length(0),
+            BodyFraming::Length(22),
+            BodyFraming::Chunks,
+            BodyFraming::Length(0),
         ],
     }
 }
 
-fn expected() -> (Vec<u8>, Vec<Option<Meaning>>) {
+fn expected() -> (Vec<u8>, Vec<Option<OriginalHead>>) {
     let text = String::from_utf8(talk().bytes).unwrap();
     let text = text
         .replace("/\"2\"", "/%222%22")
         .replace("/<4>", "/%3C4%3E");
-    let target = |text: &'static str| Some(Meaning::Target(text.into()));
+    let target = |text: &'static str| Some(OriginalHead::Target(text.into()));
     let meanings = vec![None, target("/\"2\""), None, target("/<4>")];
     (text.into_bytes(), meanings)
 }
@@ -88,7 +88,7 @@ fn nothing_is_looked_at_while_an_upgrade_may_come() {
     let mut intake = Intake::http_1(Vec::new());
     let head = b"GET / HTTP/1.1\r\nupgrade: x\r\n\r\n";
     assert_eq!(intake.pass(head, &bypass).unwrap(), head.len());
-    bypass.set_follows(Follows::Length(0));
+    bypass.set_follows(BodyFraming::Length(0));
     bypass.set_may_be_tunnel(true);
 
     for bytes in [&b"GET /\" HTTP/1.1\r\n\r\n"[..], b"\0\n\n"] {
@@ -106,7 +106,7 @@ fn a_bad_first_line_in_two_packets_is_refused() {
 
     let mut room = [0; 64];
     assert!(intake.give(&mut ReadBuf::new(&mut room), &bypass).unwrap());
-    let refused = Meaning::Refused(Refusal::BadVersion);
+    let refused = OriginalHead::Refused(Refusal::BadVersion);
     assert_eq!(bypass.take_meaning(), Some(refused));
 }
 
@@ -136,7 +136,7 @@ fn a_client_is_owed_an_ear_while_it_sends_a_body() {
     let mut intake = Intake::http_1(Vec::new());
     let head = b"POST / HTTP/1.1\r\ncontent-length: 3\r\n\r\n";
     assert_eq!(intake.pass(head, &bypass).unwrap(), head.len());
-    bypass.set_follows(Follows::Length(3));
+    bypass.set_follows(BodyFraming::Length(3));
     assert!(intake.is_owed_more(&bypass));
     assert_eq!(intake.pass(b"abc", &bypass).unwrap(), 3);
     assert!(!intake.is_owed_more(&bypass));

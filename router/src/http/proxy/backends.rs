@@ -41,7 +41,7 @@ pub(super) enum Purpose {
 
 /// What earlier attempts of the same request have shown.
 #[derive(Debug, Default)]
-pub(super) struct Failed {
+pub(super) struct FailedAttempts {
     /// Backends that must not be tried again.
     backends: [Option<u64>; 1 + RETRIES_MAX as usize],
     /// An idle connection turned out to be closed, so all further attempts use new ones.
@@ -56,7 +56,7 @@ pub(super) struct Failed {
     pub(super) was_sent: bool,
 }
 
-impl Failed {
+impl FailedAttempts {
     pub(super) fn exclude(&mut self, backend: &Backend) {
         if let Some(free) = self.backends.iter_mut().find(|entry| entry.is_none()) {
             *free = Some(backend.number);
@@ -73,7 +73,7 @@ impl Failed {
 }
 
 /// A chosen backend, which counts the request as in flight.
-pub(super) struct Chosen {
+pub(super) struct ChosenBackend {
     pub(super) backend: Arc<Backend>,
     /// When it was chosen. Reuses the request's start time if nothing was waited for.
     pub(super) at: Instant,
@@ -81,7 +81,7 @@ pub(super) struct Chosen {
     pub(super) answer_limit: Duration,
 }
 
-impl Chosen {
+impl ChosenBackend {
     fn new(record: &mut Record, backend: Arc<Backend>, in_flight: InFlight, at: Instant) -> Self {
         record.set_in_flight(in_flight);
         Self {
@@ -105,15 +105,15 @@ pub(super) async fn choose(
     worker: &Worker,
     record: &mut Record,
     name: &HostName,
-    failed: &Failed,
-) -> Result<Chosen, Refusal> {
+    failed: &FailedAttempts,
+) -> Result<ChosenBackend, Refusal> {
     match look(worker, record, name, failed) {
         Selection::Chosen(backend, in_flight) => {
             let at = match failed.attempts {
                 0 => record.started(),
                 _ => Instant::now(),
             };
-            Ok(Chosen::new(record, backend, in_flight, at))
+            Ok(ChosenBackend::new(record, backend, in_flight, at))
         }
         Selection::None(refusal) => Err(refusal),
         // Boxed, like every rare wait, because each connection reserves room for this future.
@@ -125,8 +125,8 @@ async fn hold(
     worker: &Worker,
     record: &mut Record,
     name: &HostName,
-    failed: &Failed,
-) -> Result<Chosen, Refusal> {
+    failed: &FailedAttempts,
+) -> Result<ChosenBackend, Refusal> {
     let held = &worker.statistics().held;
     if held.load(Ordering::Relaxed) >= HELD_MAX {
         return Err(Refusal::NoBackend);
@@ -137,7 +137,12 @@ async fn hold(
         let changed = worker.table_changed.notified();
         match look(worker, record, name, failed) {
             Selection::Chosen(backend, in_flight) => {
-                return Ok(Chosen::new(record, backend, in_flight, Instant::now()));
+                return Ok(ChosenBackend::new(
+                    record,
+                    backend,
+                    in_flight,
+                    Instant::now(),
+                ));
             }
             Selection::None(refusal) => return Err(refusal),
             Selection::Hold => {}
@@ -164,7 +169,12 @@ impl Drop for HeldRequest<'_> {
     }
 }
 
-fn look(worker: &Worker, record: &mut Record, name: &HostName, failed: &Failed) -> Selection {
+fn look(
+    worker: &Worker,
+    record: &mut Record,
+    name: &HostName,
+    failed: &FailedAttempts,
+) -> Selection {
     worker.with_table(|table| find(table, worker, record, name, failed))
 }
 
@@ -173,7 +183,7 @@ fn find(
     worker: &Worker,
     record: &mut Record,
     name: &HostName,
-    failed: &Failed,
+    failed: &FailedAttempts,
 ) -> Selection {
     let Some(route) = table.lookup(name.as_str()) else {
         return Selection::None(match worker.is_removed() {

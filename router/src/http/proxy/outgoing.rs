@@ -10,10 +10,10 @@ use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri, Version};
 use hyper::body::{Body as _, Incoming};
 
-use crate::config::ROUTER_WORD;
+use crate::config::ROUTER_SECRET_HEADER;
 use crate::connections::activity::Activity;
 use crate::connections::client::Client;
-use crate::http::bypass::Follows;
+use crate::http::bypass::BodyFraming;
 use crate::http::headers;
 use crate::http::record::Record;
 use crate::http::target;
@@ -79,8 +79,8 @@ impl Outgoing {
     }
 
     /// Adds the secret for the local API proxy.
-    pub(super) fn show(&mut self, word: HeaderValue) {
-        self.headers.insert(ROUTER_WORD, word);
+    pub(super) fn add_proxy_secret(&mut self, proxy_secret: HeaderValue) {
+        self.headers.insert(ROUTER_SECRET_HEADER, proxy_secret);
     }
 
     /// Returns the request to send; keeps what a repetition needs.
@@ -133,10 +133,10 @@ impl Outgoing {
 }
 
 /// What follows the head of a request.
-pub(super) fn follows(body: &Incoming) -> Follows {
+pub(super) fn follows(body: &Incoming) -> BodyFraming {
     match body.size_hint().exact() {
-        Some(length) => Follows::Length(length),
-        None => Follows::Chunks,
+        Some(length) => BodyFraming::Length(length),
+        None => BodyFraming::Chunks,
     }
 }
 

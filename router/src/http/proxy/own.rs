@@ -7,7 +7,7 @@ use common::certificate::CHECK_PATH;
 use http::header::{CONTENT_TYPE, LOCATION};
 use http::{HeaderValue, Method, Response, StatusCode};
 
-use super::Prepared;
+use super::PreparedRequest;
 use crate::connections::client::{Client, Scheme};
 use crate::http::body::ResponseBody;
 use crate::http::record::Record;
@@ -22,7 +22,7 @@ pub(super) fn answer(
     worker: &Worker,
     client: &Client,
     record: &mut Record,
-    prepared: &Prepared,
+    prepared: &PreparedRequest,
 ) -> Option<Box<Response<ResponseBody>>> {
     if client.scheme != Scheme::Http {
         return None;
@@ -31,7 +31,7 @@ pub(super) fn answer(
     answer.map(Box::new)
 }
 
-fn challenge(worker: &Worker, prepared: &Prepared) -> Option<Response<ResponseBody>> {
+fn challenge(worker: &Worker, prepared: &PreparedRequest) -> Option<Response<ResponseBody>> {
     let outgoing = &prepared.outgoing;
     let token = outgoing.uri.path().strip_prefix(CHALLENGE)?;
     if outgoing.method != Method::GET || !is_token(token) {
@@ -63,7 +63,7 @@ fn is_token(token: &str) -> bool {
 fn redirect(
     worker: &Worker,
     record: &mut Record,
-    prepared: &Prepared,
+    prepared: &PreparedRequest,
 ) -> Option<Response<ResponseBody>> {
     let https = worker.shared.https.as_ref()?;
     if prepared.is_secure {
@@ -88,7 +88,7 @@ fn redirect(
 
 /// The same URL with HTTPS. If a client names a port, there is no load balancer in between, so the URL contains the
 /// router's HTTPS port.
-fn location(https: &Https, prepared: &Prepared) -> Option<HeaderValue> {
+fn location(https: &Https, prepared: &PreparedRequest) -> Option<HeaderValue> {
     let host = prepared.outgoing.host()?.as_bytes();
     let port = host.splitn(2, |byte| *byte == b':').nth(1);
     let mut location = b"https://".to_vec();

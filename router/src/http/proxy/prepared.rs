@@ -7,7 +7,7 @@ use hyper::upgrade::OnUpgrade;
 use super::backends::Purpose;
 use super::outgoing::{Outgoing, follows};
 use crate::connections::client::{Client, Scheme};
-use crate::http::bypass::Meaning;
+use crate::http::bypass::OriginalHead;
 use crate::http::headers::{self, Origin};
 use crate::http::host::HostName;
 use crate::http::record::Record;
@@ -16,7 +16,7 @@ use crate::http::target;
 use crate::worker::Worker;
 
 /// A request that may be forwarded, with the name of its route.
-pub(super) struct Prepared {
+pub(super) struct PreparedRequest {
     pub(super) name: HostName,
     pub(super) outgoing: Outgoing,
     /// The client's half of a future tunnel.
@@ -25,7 +25,7 @@ pub(super) struct Prepared {
     pub(super) is_secure: bool,
 }
 
-impl Prepared {
+impl PreparedRequest {
     pub(super) fn new(
         worker: &Worker,
         client: &Client,
@@ -41,8 +41,8 @@ impl Prepared {
         let target = match bypass.take_meaning() {
             _ if client.scheme == Scheme::Astray => return Err(Refusal::NeedsTls),
             None => None,
-            Some(Meaning::Target(target)) => Some(target),
-            Some(Meaning::Refused(refusal)) => return Err(refusal),
+            Some(OriginalHead::Target(target)) => Some(target),
+            Some(OriginalHead::Refused(refusal)) => return Err(refusal),
         };
         let (mut parts, body) = request.into_parts();
         let host = target::settle(&mut parts)?;

@@ -40,7 +40,7 @@ pub(crate) struct Line<'request> {
 
 /// The serialized form of a line, without absent fields.
 #[derive(Serialize)]
-struct Written<'line> {
+struct SerializedLine<'line> {
     time: &'line str,
     #[serde(skip_serializing_if = "Option::is_none")]
     request_id: Option<&'line str>,
@@ -130,10 +130,10 @@ impl Line<'_> {
         lines.push(b'\n');
     }
 
-    fn written<'line>(&'line self, clock: &'line mut Clock) -> Written<'line> {
+    fn written<'line>(&'line self, clock: &'line mut Clock) -> SerializedLine<'line> {
         let us = |duration: Duration| u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         let path = self.uri.path();
-        Written {
+        SerializedLine {
             time: clock.write(self.time),
             request_id: self.request_id.and_then(|id| id.to_str().ok()),
             remote: self.remote,

@@ -93,11 +93,11 @@ fn row(shown: &Shown, domain: &DomainView) -> Markup {
 }
 
 #[derive(Deserialize)]
-struct Named {
+struct DomainForm {
     domain: String,
 }
 
-impl Named {
+impl DomainForm {
     fn pattern(&self) -> PageResult<HostPattern> {
         hostname::read(&self.domain).ok_or_else(|| {
             Refusal::new(
@@ -117,14 +117,14 @@ async fn to_all(Path(id): Path<ApplicationId>) -> Redirect {
     Redirect::to(&format!("/apps/{id}/domains"))
 }
 
-async fn add(visitor: Visitor, id: ApplicationId, named: Named) -> PageResult<Next> {
+async fn add(visitor: Visitor, id: ApplicationId, named: DomainForm) -> PageResult<Next> {
     let domain = named.pattern()?;
     let request = AddDomain::default();
     visitor.change(&ADD, (id, domain), &request).await?;
     check(visitor, id, named).await
 }
 
-async fn check(visitor: Visitor, id: ApplicationId, named: Named) -> PageResult<Next> {
+async fn check(visitor: Visitor, id: ApplicationId, named: DomainForm) -> PageResult<Next> {
     let domain = named.pattern()?;
     let shown = Shown::of(&visitor, id).await?;
     let checked = visitor.change(&CHECK, (id, domain.clone()), &()).await?;
@@ -145,7 +145,7 @@ async fn check(visitor: Visitor, id: ApplicationId, named: Named) -> PageResult<
     Ok(Next::Show(Box::new(page)))
 }
 
-async fn remove(visitor: Visitor, id: ApplicationId, named: Named) -> PageResult<Next> {
+async fn remove(visitor: Visitor, id: ApplicationId, named: DomainForm) -> PageResult<Next> {
     visitor.change(&REMOVE, (id, named.pattern()?), &()).await?;
     go(format!("/apps/{id}/domains"))
 }

@@ -115,7 +115,7 @@ fn fields(shown: &Shown, filter: &Filter) -> Markup {
 }
 
 /// The lines of one log that the page starts with.
-struct First {
+struct InitialLines {
     lines: Vec<Markup>,
     /// The offset of the next line.
     offset: u64,
@@ -124,7 +124,12 @@ struct First {
 }
 
 /// The last lines, or all that match the search. A slow node does not delay the page: its lines follow later.
-async fn first_lines(visitor: &Visitor, source: &Source, filter: &Filter, tail: u32) -> First {
+async fn first_lines(
+    visitor: &Visitor,
+    source: &Source,
+    filter: &Filter,
+    tail: u32,
+) -> InitialLines {
     let wanted = Some(filter.q.as_str()).filter(|wanted| !wanted.is_empty());
     let mut lines = Lines::new(Some(source.label()), wanted);
     let mut found = Vec::new();
@@ -167,7 +172,7 @@ async fn first_lines(visitor: &Visitor, source: &Source, filter: &Filter, tail: 
             follow: false,
         };
     }
-    First {
+    InitialLines {
         lines: found,
         offset,
         unread,

@@ -63,12 +63,12 @@ impl Range {
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
-struct Asked {
+struct OverviewQuery {
     #[serde(default)]
     last: Range,
 }
 
-async fn show(visitor: Visitor, id: ApplicationId, asked: Asked) -> PageResult<Page> {
+async fn show(visitor: Visitor, id: ApplicationId, asked: OverviewQuery) -> PageResult<Page> {
     let (_, _, last, step) = Range::ALL
         .into_iter()
         .find(|(range, ..)| *range == asked.last)

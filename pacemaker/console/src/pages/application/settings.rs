@@ -31,14 +31,14 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 
 /// The variable to edit.
 #[derive(Clone, Debug, Default, Deserialize)]
-struct Chosen {
+struct EditQuery {
     #[serde(default)]
     name: String,
     #[serde(default)]
     instance_type: String,
 }
 
-async fn show(visitor: Visitor, id: ApplicationId, chosen: Chosen) -> PageResult<Page> {
+async fn show(visitor: Visitor, id: ApplicationId, chosen: EditQuery) -> PageResult<Page> {
     let filter = SettingFilter::default();
     let (shown, settings) = tokio::join!(Shown::of(&visitor, id), visitor.get(&LIST, id, &filter),);
     let (shown, settings) = (shown?, settings?);

@@ -2,10 +2,10 @@
 
 use common::application::{CronKey, MissedPolicy, Overlap};
 
-use super::{Alarm, Wishes};
+use super::{Alarm, CronPlanBuilder};
 use crate::crons::calls::cron_specs;
 use crate::crons::runs::Replaceable;
-use crate::crons::slots::{Due, Missed, due, next_unfired};
+use crate::crons::slots::{Due, MissedSlots, due, next_unfired};
 use crate::limits::CRON_LIVE_MAX;
 use crate::records::applications::Application;
 use crate::records::crons::{CronDecision, CronPolicy, CronRecord, SkipReason};
@@ -19,7 +19,7 @@ struct DueCron<'a> {
     slots: Due,
 }
 
-impl<'a> Wishes<'a> {
+impl<'a> CronPlanBuilder<'a> {
     /// Examines an application's crons, and decides about those that are due: first those that replace their own runs,
     /// then those that have waited longest.
     pub(super) fn decide_application(&mut self, application: &'a Application) -> Alarm {
@@ -99,7 +99,7 @@ impl<'a> Wishes<'a> {
         let missed = if is_run {
             due.slots.older
         } else {
-            Some(Missed::and(due.slots.older, newest))
+            Some(MissedSlots::and(due.slots.older, newest))
         };
         let mut after = due.record.considered;
         if let Some(missed) = missed {

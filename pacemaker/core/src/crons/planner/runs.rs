@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::id::{NodeId, RunId};
 use common::time::Timestamp;
 
-use super::{CronPlanner, Wishes};
+use super::{CronPlanBuilder, CronPlanner};
 use crate::records::crons::{CronDecision, CronRun};
 use crate::state::State;
 
@@ -14,7 +14,12 @@ impl CronPlanner {
     ///
     /// The wall clock may have been set forward, or this leader may have been paused. So an attempt that seems overdue
     /// gets its timeout once more, from the time at which that was noticed.
-    pub(super) fn lose(&mut self, wishes: &mut Wishes<'_>, me: NodeId, gone: &BTreeSet<NodeId>) {
+    pub(super) fn lose(
+        &mut self,
+        wishes: &mut CronPlanBuilder<'_>,
+        me: NodeId,
+        gone: &BTreeSet<NodeId>,
+    ) {
         let (state, wall) = (wishes.state, wishes.wall);
         let orphans: Vec<(RunId, u32)> = gone
             .iter()
@@ -51,7 +56,7 @@ impl CronPlanner {
     }
 
     /// Corrects runs with times ahead of the wall clock, which are at the end of its index.
-    pub(super) fn rewind_runs(wishes: &mut Wishes<'_>) {
+    pub(super) fn rewind_runs(wishes: &mut CronPlanBuilder<'_>) {
         let index = &wishes.state.cron_index;
         let last_claims = index.claims.values().filter_map(|claims| claims.last());
         let ahead: Vec<&CronRun> = last_claims
@@ -74,7 +79,7 @@ impl CronPlanner {
     }
 
     /// Begins the next attempts that are due, or gives them up if it is too late.
-    pub(super) fn claim(wishes: &mut Wishes<'_>) {
+    pub(super) fn claim(wishes: &mut CronPlanBuilder<'_>) {
         let state = wishes.state;
         for (application, claims) in &state.cron_index.claims {
             for (_, id) in claims.range(..=(wishes.wall, RunId(u64::MAX))) {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::application::InstanceTypeSpec;
 use common::id::{Generation, NodeId};
 
-use super::{Burden, Candidate, Candidates, PlacementRequest, Request, Suited, Zone};
+use super::{Candidate, Candidates, NodeLoad, PlacementRequest, Request, SuitableNodes, Zone};
 use crate::nodes::suits;
 use crate::sightings::Sightings;
 use crate::state::State;
@@ -53,8 +53,8 @@ impl Candidates {
         chosen
     }
 
-    fn suited_for(&self, state: &State, spec: &InstanceTypeSpec) -> Suited {
-        let mut suited = Suited::default();
+    fn suited_for(&self, state: &State, spec: &InstanceTypeSpec) -> SuitableNodes {
+        let mut suited = SuitableNodes::default();
         for (id, candidate) in &self.nodes {
             let node = state.nodes.get(id);
             if candidate.takes_instances
@@ -67,7 +67,11 @@ impl Candidates {
     }
 
     /// Keeps the best node of each zone in order. A choice changes only those of its own zone.
-    fn choose_among(&mut self, suited: &mut Suited, order: &PlacementRequest<'_>) -> Vec<NodeId> {
+    fn choose_among(
+        &mut self,
+        suited: &mut SuitableNodes,
+        order: &PlacementRequest<'_>,
+    ) -> Vec<NodeId> {
         let mut counts = Counts::default();
         for node in &order.present {
             if let Some(candidate) = self.nodes.get(node) {
@@ -105,7 +109,7 @@ impl Candidates {
     }
 }
 
-impl Suited {
+impl SuitableNodes {
     /// The best node of a zone: the one with the fewest instances of the type, then the least burdened. No node has
     /// fewer than `fewest`, so the first one with that number is the best.
     fn best(
@@ -114,9 +118,9 @@ impl Suited {
         zone: Zone,
         (counts, fewest): (&Counts, usize),
         order: &PlacementRequest<'_>,
-    ) -> Option<(usize, Burden, NodeId)> {
+    ) -> Option<(usize, NodeLoad, NodeId)> {
         loop {
-            let mut best: Option<(usize, Burden, NodeId)> = None;
+            let mut best: Option<(usize, NodeLoad, NodeId)> = None;
             let mut outdated = None;
             for (known, node) in self.zones.get(&zone)? {
                 let found = nodes.get(node)?;
@@ -165,7 +169,7 @@ impl Counts {
 
     fn score(
         &self,
-        (on_node, burden, node): (usize, Burden, NodeId),
+        (on_node, burden, node): (usize, NodeLoad, NodeId),
         zone: Zone,
         is_by_zone: bool,
     ) -> Score {
@@ -186,7 +190,7 @@ struct Score {
     in_zone_first: usize,
     on_node: usize,
     in_zone: usize,
-    burden: Burden,
+    burden: NodeLoad,
     node: NodeId,
 }
 

@@ -9,15 +9,15 @@ const LINES: &str = "host: one.test\r\naccept: */*\r\n\r\n";
 fn check(line: &[u8], expected: Result<(&str, Option<&[u8]>), Refusal>) {
     let stream = [line, b"\r\n", LINES.as_bytes(), b"next"].concat();
     let found = match look(&stream) {
-        Look::Plain(length) => {
+        ParseOutcome::Plain(length) => {
             assert_eq!(length, stream.len() - 4);
             Ok((line.escape_ascii().to_string(), None))
         }
-        Look::Other(StandIn {
-            meaning: Some(Meaning::Refused(refusal)),
+        ParseOutcome::Other(StandIn {
+            meaning: Some(OriginalHead::Refused(refusal)),
             ..
         }) => Err(refusal),
-        Look::Other(StandIn {
+        ParseOutcome::Other(StandIn {
             length,
             head,
             meaning,
@@ -27,12 +27,12 @@ fn check(line: &[u8], expected: Result<(&str, Option<&[u8]>), Refusal>) {
             let (line, lines) = head.split_once("\r\n").unwrap();
             assert_eq!(lines, LINES, "only the first line may change");
             let target = meaning.map(|meaning| match meaning {
-                Meaning::Target(target) => target.to_vec(),
-                Meaning::Refused(refusal) => panic!("{refusal:?}"),
+                OriginalHead::Target(target) => target.to_vec(),
+                OriginalHead::Refused(refusal) => panic!("{refusal:?}"),
             });
             Ok((line.to_owned(), target))
         }
-        Look::Partial => panic!("{}", line.escape_ascii()),
+        ParseOutcome::Partial => panic!("{}", line.escape_ascii()),
     };
     let expected = expected.map(|(line, target)| (line.to_owned(), target.map(<[u8]>::to_vec)));
     assert_eq!(found, expected, "{}", line.escape_ascii());
@@ -86,12 +86,12 @@ fn framing_that_two_readers_understand_differently_is_refused() {
         for target in ["/", "/\""] {
             let head = format!("POST {target} HTTP/1.1\r\n{lines}\r\n\r\n");
             let found = match look(head.as_bytes()) {
-                Look::Other(StandIn {
-                    meaning: Some(Meaning::Refused(refusal)),
+                ParseOutcome::Other(StandIn {
+                    meaning: Some(OriginalHead::Refused(refusal)),
                     ..
                 }) => Some(refusal),
-                Look::Plain(_) | Look::Other(_) => None,
-                Look::Partial => panic!("{head}"),
+                ParseOutcome::Plain(_) | ParseOutcome::Other(_) => None,
+                ParseOutcome::Partial => panic!("{head}"),
             };
             assert_eq!(found, expected, "{head}");
         }
@@ -124,14 +124,14 @@ fn a_head_is_waited_for_until_it_is_too_long() {
     ] {
         assert_eq!(
             look(beginning),
-            Look::Partial,
+            ParseOutcome::Partial,
             "{}",
             beginning.escape_ascii()
         );
     }
     let refusal = |bytes: Vec<u8>| match look(&bytes) {
-        Look::Other(StandIn {
-            meaning: Some(Meaning::Refused(refusal)),
+        ParseOutcome::Other(StandIn {
+            meaning: Some(OriginalHead::Refused(refusal)),
             ..
         }) => refusal,
         other => panic!("{other:?}"),
@@ -169,9 +169,9 @@ proptest! {
     ) {
         let stream = [&b"GET /"[..], &path, b" HTTP/1.1\r\nx: ", rest.as_bytes(), b"\r\n\r\n"].concat();
         let head = match look(&stream) {
-            Look::Partial => return Ok(()),
-            Look::Plain(length) => stream[..length].to_vec(),
-            Look::Other(stand_in) => stand_in.head,
+            ParseOutcome::Partial => return Ok(()),
+            ParseOutcome::Plain(length) => stream[..length].to_vec(),
+            ParseOutcome::Other(stand_in) => stand_in.head,
         };
         let mut lines = [EMPTY_HEADER; 8];
         let mut request = Request::new(&mut lines);
@@ -179,6 +179,6 @@ proptest! {
         let path = request.path.unwrap();
         let uri = Uri::try_from(path).unwrap();
         prop_assert_eq!(uri.to_string(), path);
-        prop_assert!(matches!(look(&head), Look::Plain(_)), "a stand-in has no stand-in");
+        prop_assert!(matches!(look(&head), ParseOutcome::Plain(_)), "a stand-in has no stand-in");
     }
 }

@@ -16,7 +16,7 @@ use host::error_chain;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
-use crate::address::{Said, Whereabouts};
+use crate::address::{AdvertisedAddresses, ConfiguredAddresses};
 use crate::membership::Membership;
 use crate::settings::Endpoint;
 
@@ -28,20 +28,20 @@ const ELSEWHERE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Follows the machine's address.
 #[derive(Debug)]
-pub(crate) struct Moving {
+pub(crate) struct AddressWatcher {
     /// Tells the cluster.
     pub(crate) membership: Membership,
     /// The addresses in the settings, which never change.
-    pub(crate) said: Said,
+    pub(crate) said: ConfiguredAddresses,
     /// The address at joining; the machine returns to it if possible.
     pub(crate) home: Endpoint,
     /// The current addresses.
-    pub(crate) present: Whereabouts,
+    pub(crate) present: AdvertisedAddresses,
     /// Tells the heart, if there is one.
     pub(crate) instance_address: Option<watch::Sender<IpAddr>>,
 }
 
-impl Moving {
+impl AddressWatcher {
     /// Checks the machine's address until the shutdown.
     pub(crate) async fn follow(mut self) -> Result<(), Infallible> {
         let shutdown = self.membership.shutdown.clone();
@@ -75,7 +75,7 @@ impl Moving {
     }
 
     /// Returns whether the machine lacks one of its addresses, and its new ones if it has moved.
-    async fn look(&self) -> (bool, Option<Whereabouts>) {
+    async fn look(&self) -> (bool, Option<AdvertisedAddresses>) {
         let (said, home, present) = (self.said.clone(), self.home.clone(), self.present.clone());
         let pacemakers = self.membership.client.endpoints();
         // Resolving a name may block.
@@ -91,7 +91,7 @@ impl Moving {
         }
     }
 
-    fn move_to(&mut self, whereabouts: Whereabouts) {
+    fn move_to(&mut self, whereabouts: AdvertisedAddresses) {
         let (api, address) = (
             format!("https://{}", whereabouts.advertise),
             whereabouts.instances,

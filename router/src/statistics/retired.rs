@@ -11,14 +11,14 @@ use super::RouteStatistics;
 
 /// Counters of instance types that the newest table does not name.
 #[derive(Debug, Default)]
-pub(crate) struct Former {
+pub(crate) struct RetiredCounters {
     /// Types whose last requests may still be counted.
     leaving: Vec<Arc<RouteStatistics>>,
     /// All others, added up by the name of the type.
     sums: BTreeMap<InstanceTypeName, Arc<RouteStatistics>>,
 }
 
-impl Former {
+impl RetiredCounters {
     /// Takes over the counters of types that have just left the table.
     pub(crate) fn take(&mut self, left: impl IntoIterator<Item = Arc<RouteStatistics>>) {
         self.leaving.extend(left);

@@ -21,7 +21,7 @@ use common::secret::Secret;
 use host::error_chain;
 use pacemaker_client::tls::Tls;
 use pacemaker_client::{Client, Relay};
-use router::{Door, Network, ROUTER_WORD};
+use router::{ApiProxy, Network, ROUTER_SECRET_HEADER};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -35,7 +35,7 @@ pub(crate) async fn open(
     tls: Option<&Tls>,
     trusted: &[Network],
     roles: &mut Roles,
-) -> Result<Door, Error> {
+) -> Result<ApiProxy, Error> {
     let doing = "start the API proxy";
     let relay = Relay::new(pacemakers.clone(), tls)
         .map_err(|error| Error::new(doing, Reason::Start(Box::new(error))))?;
@@ -43,32 +43,35 @@ pub(crate) async fn open(
     let listener = listener.map_err(|error| Error::new(doing, error))?;
     let address = listener.local_addr();
     let address = address.map_err(|error| Error::new(doing, error))?;
-    let word = random_text()?;
+    let secret = random_text()?;
     let shutdown = roles.shutdown();
-    let way = Way {
+    let forwarder = Forwarder {
         relay,
-        word: word.clone(),
+        secret: secret.clone(),
         trusted: trusted.to_vec(),
     };
-    roles.watch("API proxy", tokio::spawn(serve(way, listener, shutdown)));
-    let word = Secret::new(word);
-    Ok(Door { address, word })
+    roles.watch(
+        "API proxy",
+        tokio::spawn(serve(forwarder, listener, shutdown)),
+    );
+    let secret = Secret::new(secret);
+    Ok(ApiProxy { address, secret })
 }
 
 /// How to forward requests.
-struct Way {
+struct Forwarder {
     relay: Relay,
     /// The secret that identifies the router, because any local process can connect.
-    word: String,
+    secret: String,
     /// The load balancers and proxies in front of the routers.
     trusted: Vec<Network>,
 }
 
-impl Way {
+impl Forwarder {
     /// The client's address according to the router; `None` for anything but the router.
     fn visitor(&self, headers: &HeaderMap) -> Option<IpAddr> {
-        let shown = headers.get(ROUTER_WORD)?.as_bytes();
-        if Digest::of(shown) != Digest::of(self.word.as_bytes()) {
+        let shown = headers.get(ROUTER_SECRET_HEADER)?.as_bytes();
+        if Digest::of(shown) != Digest::of(self.secret.as_bytes()) {
             return None;
         }
         let lines = headers.get_all("x-forwarded-for").iter();
@@ -93,11 +96,11 @@ fn first_untrusted(list: &str, trusted: &[Network]) -> Option<IpAddr> {
 }
 
 async fn serve(
-    way: Way,
+    forwarder: Forwarder,
     listener: TcpListener,
     shutdown: CancellationToken,
 ) -> std::io::Result<()> {
-    let routes = Router::new().fallback(pass).with_state(Arc::new(way));
+    let routes = Router::new().fallback(pass).with_state(Arc::new(forwarder));
     // Does not wait for open requests: following a log would keep it open forever.
     tokio::select! {
         served = axum::serve(listener, routes) => served,
@@ -105,11 +108,11 @@ async fn serve(
     }
 }
 
-async fn pass(State(way): State<Arc<Way>>, mut request: Request) -> Response {
-    let visitor = way.visitor(request.headers());
-    request.headers_mut().remove(ROUTER_WORD);
+async fn pass(State(forwarder): State<Arc<Forwarder>>, mut request: Request) -> Response {
+    let visitor = forwarder.visitor(request.headers());
+    request.headers_mut().remove(ROUTER_SECRET_HEADER);
     let request = request.map(|body| reqwest::Body::wrap_stream(body.into_data_stream()));
-    match way.relay.hand_on(request, visitor).await {
+    match forwarder.relay.hand_on(request, visitor).await {
         Ok(answer) => answer.map(Body::new),
         Err(error) => {
             tracing::debug!(

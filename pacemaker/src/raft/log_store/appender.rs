@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use prometheus_client::metrics::histogram::Histogram;
 
-use super::journal::{Journal, Written};
+use super::journal::{Journal, WriteResult};
 use super::tail::Tail;
 use super::write::Write;
 use crate::peer::StoredLogId;
@@ -21,7 +21,7 @@ pub(crate) const COMMITTED_EVERY: u32 = 32;
 const SEAL_AFTER: Duration = Duration::from_millis(20);
 
 /// Writes at the end of the log. Each log has one.
-pub(super) struct Pen {
+pub(super) struct Appender {
     journal: Journal,
     tail: Arc<Mutex<Tail>>,
     flush_seconds: Histogram,
@@ -38,7 +38,7 @@ pub(super) struct Pen {
     failed: Option<String>,
 }
 
-impl Pen {
+impl Appender {
     pub(super) fn new(journal: Journal, tail: Arc<Mutex<Tail>>, flush_seconds: Histogram) -> Self {
         Self {
             journal,
@@ -58,19 +58,19 @@ impl Pen {
         let started = Instant::now();
         if self.failed.is_none() {
             match self.commit(batch) {
-                Ok(Written::Done) => {
+                Ok(WriteResult::Done) => {
                     if !std::mem::replace(&mut self.has_room, true) {
                         tracing::info!("the disk has room for the log again");
                     }
                 }
-                Ok(Written::NoRoom(error)) if !is_last => {
+                Ok(WriteResult::NoRoom(error)) if !is_last => {
                     if std::mem::take(&mut self.has_room) {
                         tracing::error!(%error, "the disk has no room for the log: waiting until it has");
                         self.seal();
                     }
                     return false;
                 }
-                Ok(Written::NoRoom(error)) | Err(error) => self.fail(&error),
+                Ok(WriteResult::NoRoom(error)) | Err(error) => self.fail(&error),
             }
             self.flush_seconds.observe(started.elapsed().as_secs_f64());
         }
@@ -111,8 +111,8 @@ impl Pen {
         if self.failed.is_none() && has_committed {
             self.silent = COMMITTED_EVERY;
             match self.commit(&[]) {
-                Ok(Written::Done) => self.is_unsealed = true,
-                Ok(Written::NoRoom(error)) => {
+                Ok(WriteResult::Done) => self.is_unsealed = true,
+                Ok(WriteResult::NoRoom(error)) => {
                     tracing::warn!(%error, "the disk has no room to record what is committed: the next start will take longer");
                 }
                 Err(error) => self.fail(&error),
@@ -132,7 +132,7 @@ impl Pen {
             .map_err(|_| io::Error::other("something panicked while it held the log's tail"))
     }
 
-    fn commit(&mut self, batch: &[Write]) -> io::Result<Written> {
+    fn commit(&mut self, batch: &[Write]) -> io::Result<WriteResult> {
         let last = batch.iter().rev().find_map(|write| match write {
             Write::Append { write, .. } => Some(*write),
             Write::Vote { .. } | Write::Truncate { .. } | Write::Purge { .. } => None,
@@ -146,7 +146,7 @@ impl Pen {
         let record = committed.map(|committed| types::encode(&StoredLogId::from(committed)));
         let record = record.transpose()?;
         let written = self.journal.write(batch, record.as_deref())?;
-        if matches!(written, Written::Done) {
+        if matches!(written, WriteResult::Done) {
             self.silent = if is_due { 0 } else { self.silent + 1 };
             if let Some(committed) = committed {
                 self.tail()?.commit_is_written(committed);

@@ -24,7 +24,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A cloneable handle that checks the disk of a directory.
 #[derive(Clone, Debug)]
-pub(super) struct Room {
+pub(super) struct DiskSpace {
     directory: PathBuf,
     /// Bytes that the log has reserved there.
     log: Arc<AtomicU64>,
@@ -32,7 +32,7 @@ pub(super) struct Room {
     seen: Arc<Mutex<Option<(Instant, u64)>>>,
 }
 
-impl Room {
+impl DiskSpace {
     /// Checks the disk that holds `directory`. `log` is how many bytes the log has reserved there.
     pub(super) fn of(directory: PathBuf, log: Arc<AtomicU64>) -> Self {
         Self {
@@ -105,7 +105,7 @@ mod tests {
     fn what_makes_room_is_taken_in_while_the_log_has_some() {
         let log = Arc::new(AtomicU64::new(0));
         let full = Some((Instant::now() + Duration::from_secs(3600), 0));
-        let room = Room {
+        let room = DiskSpace {
             directory: PathBuf::new(),
             log: Arc::clone(&log),
             seen: Arc::new(Mutex::new(full)),

@@ -13,7 +13,7 @@ use common::application::HealthSpec;
 
 /// The state after the responses so far.
 #[derive(Debug)]
-pub(crate) struct Course {
+pub(crate) struct HealthState {
     failures: u32,
     has_been_well: bool,
     is_ready: bool,
@@ -32,7 +32,7 @@ pub(crate) enum Verdict {
     Hopeless(String),
 }
 
-impl Course {
+impl HealthState {
     /// The state of an instance that has just passed its start check, or that was adopted in this state.
     pub(crate) const fn begin(is_ready: bool) -> Self {
         Self {
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
     use crate::samples;
 
-    fn verdicts(mut course: Course, answers: &str) -> Vec<char> {
+    fn verdicts(mut course: HealthState, answers: &str) -> Vec<char> {
         let spec = HealthSpec {
             unhealthy_after: 2,
             restart_after: 4,
@@ -92,14 +92,14 @@ mod tests {
 
     #[test]
     fn failures_in_a_row_cost_the_traffic_and_then_the_process() {
-        let seen = verdicts(Course::begin(true), "-+--+-+----");
+        let seen = verdicts(HealthState::begin(true), "-+--+-+----");
 
         assert_eq!(String::from_iter(seen), "...ur...u.h");
     }
 
     #[test]
     fn who_was_never_well_is_not_started_anew() {
-        let seen = verdicts(Course::begin(false), "--------+----");
+        let seen = verdicts(HealthState::begin(false), "--------+----");
 
         assert_eq!(String::from_iter(seen), "........r.u.h");
     }

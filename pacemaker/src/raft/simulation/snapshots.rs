@@ -8,12 +8,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 /// A directory in memory that outlives the process. Clones refer to the same directory.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Shelf {
+pub(crate) struct SimulatedSnapshots {
     files: Arc<Mutex<BTreeMap<PathBuf, Vec<u8>>>>,
     is_full: Arc<AtomicBool>,
 }
 
-impl Shelf {
+impl SimulatedSnapshots {
     /// Writes a file. It is complete immediately, as if it had been written, flushed and renamed.
     pub(crate) fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         if self.is_full.load(Ordering::Relaxed) {

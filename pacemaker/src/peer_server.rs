@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::leader::{Leader, ReportError};
 use crate::membership::Members;
-use crate::peer::{Answers, PeerResponse, Request, SharedCommand, frame};
+use crate::peer::{PeerResponse, Request, ResponseSender, SharedCommand, frame};
 use crate::raft::{AppendStream, Proposer, SnapshotReceiver};
 
 /// The most requests of one connection in progress. Beyond that, reading waits.
@@ -55,7 +55,7 @@ async fn read(
     service: Service,
     answers: mpsc::Sender<Bytes>,
 ) -> io::Result<()> {
-    let answers = Answers(answers);
+    let answers = ResponseSender(answers);
     let service = Arc::new(service);
     let mut buffer = BytesMut::new();
     let mut working = JoinSet::new();

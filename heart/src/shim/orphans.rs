@@ -112,7 +112,7 @@ fn kill_run(record: Option<&ProcessRecord>, marker: Option<&str>) -> io::Result<
     if let Some(record) = record {
         kill_shim(&record.shim)?;
     }
-    kill_marked(&Marks {
+    kill_marked(&RunMarkers {
         variable: marker.map(|marker| format!("{RUN_VARIABLE}={marker}").into_bytes()),
         application: record.map(|record| record.application.clone()),
         output_pipe: record.map_or(0, |record| record.output_pipe),
@@ -129,7 +129,7 @@ fn kill_shim(shim: &ProcessIdentity) -> io::Result<()> {
     }
 }
 
-fn kill_marked(marks: &Marks) -> io::Result<()> {
+fn kill_marked(marks: &RunMarkers) -> io::Result<()> {
     let deadline = Instant::now() + LIMIT;
     loop {
         let mut stopped = BTreeMap::new();
@@ -167,14 +167,14 @@ fn kill_marked(marks: &Marks) -> io::Result<()> {
 type Processes = BTreeMap<u32, ProcessStat>;
 
 /// The marks by which the processes of a run are recognized.
-struct Marks {
+struct RunMarkers {
     /// `PM_RUN` with the run's marker, if known.
     variable: Option<Vec<u8>>,
     application: Option<ProcessIdentity>,
     output_pipe: u64,
 }
 
-impl Marks {
+impl RunMarkers {
     fn marked(&self) -> io::Result<Processes> {
         let mut processes: Processes = every_process()?
             .into_iter()

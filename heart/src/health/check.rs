@@ -10,14 +10,14 @@ use common::assignment::AssignedInstance;
 use super::probe::Probe;
 use crate::environment;
 use crate::shim::Secrets;
-use crate::shim::log::{Blotter, Masks};
+use crate::shim::log::{Masker, Masks};
 
 /// How many characters of a response to show: the first line of most error pages.
 const SHOWN_MAX: usize = 200;
 
 /// The health check of an instance.
 #[derive(Clone, Debug)]
-pub(crate) struct Question {
+pub(crate) struct HealthCheck {
     /// The path and its rules.
     pub(crate) spec: HealthSpec,
     /// The `Host` header of its requests.
@@ -28,7 +28,7 @@ pub(crate) struct Question {
     masks: Arc<OnceLock<Option<Arc<Masks>>>>,
 }
 
-impl Question {
+impl HealthCheck {
     /// The health check of an instance; none if its manifest has no health path.
     pub(super) fn of(assigned: &AssignedInstance) -> Option<Self> {
         assigned.health.clone().map(|spec| Self {
@@ -66,11 +66,11 @@ impl Question {
         let mut bytes = Vec::new();
         let masks = self
             .masks
-            .get_or_init(|| Masks::of(self.secrets.blotted()).map(Arc::new));
-        match masks.clone().map(Blotter::new) {
-            Some(mut blotter) => {
-                blotter.pass(beginning, &mut bytes);
-                blotter.finish(&mut bytes);
+            .get_or_init(|| Masks::of(self.secrets.masked()).map(Arc::new));
+        match masks.clone().map(Masker::new) {
+            Some(mut masker) => {
+                masker.pass(beginning, &mut bytes);
+                masker.finish(&mut bytes);
             }
             None => bytes.extend_from_slice(beginning),
         }
@@ -90,7 +90,7 @@ mod tests {
         let mut assigned = samples::instance(1);
         assigned.env = [("KEY".to_owned(), "open-sesame-4711".to_owned())].into();
         assigned.secrets = ["KEY".to_owned()].into();
-        let question = Question {
+        let question = HealthCheck {
             spec: samples::health(),
             hostname: None,
             secrets: environment::secrets_of(&assigned),

@@ -9,28 +9,28 @@ use std::os::fd::OwnedFd;
 use rustix::pipe::{PipeFlags, pipe_with};
 use rustix::process::{DumpableBehavior, Pid, Signal, set_dumpable_behavior};
 
-use super::fork::{self, Forked};
+use super::fork::{self, ForkSide};
 use crate::sandbox;
 
 /// Process 1 of a PID namespace.
 #[derive(Debug)]
-pub(super) struct Keeper {
+pub(super) struct InitProcess {
     process: Pid,
     /// The kernel closes this pipe when the shim ends, which ends the keeper.
     _shim_lives: OwnedFd,
 }
 
-impl Keeper {
+impl InitProcess {
     /// Creates a new PID namespace for all future children of the calling shim.
     pub(super) fn begin() -> io::Result<Self> {
         sandbox::begin()?;
         let (end, shim_lives) = pipe_with(PipeFlags::CLOEXEC)?;
         match fork::fork()? {
-            Forked::Parent(process) => Ok(Self {
+            ForkSide::Parent(process) => Ok(Self {
                 process,
                 _shim_lives: shim_lives,
             }),
-            Forked::Child => {
+            ForkSide::Child => {
                 // On an error, the keeper ends, and the shim's next fork fails.
                 keep(&end).ok();
                 fork::end()

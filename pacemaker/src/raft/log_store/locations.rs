@@ -16,7 +16,7 @@ pub(super) struct EntryLocation {
 
 /// The locations of all entries.
 #[derive(Debug, Default)]
-pub(super) struct Places {
+pub(super) struct EntryLocations {
     /// The index of the first entry. If there is none, that of the next one, as far as it is known.
     pub(super) first: u64,
     /// The locations from `first` on, without gaps.
@@ -25,7 +25,7 @@ pub(super) struct Places {
     pub(super) segments: VecDeque<(u64, Option<u64>)>,
 }
 
-impl Places {
+impl EntryLocations {
     /// Adds an entry at the end, in place of those from its index on. Returns false if that would leave a gap.
     pub(super) fn put(&mut self, index: u64, place: EntryLocation) -> bool {
         if self.places.is_empty() || index < self.first {

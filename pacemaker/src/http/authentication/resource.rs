@@ -7,7 +7,7 @@ use pacemaker_core::records::people::Scope;
 
 /// What a request is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Named {
+pub(super) enum Resource {
     /// The cluster as a whole.
     Nothing,
     /// Something that exists.
@@ -17,7 +17,7 @@ pub(super) enum Named {
 }
 
 /// Reads `path` by its endpoint's pattern, such as `/v1/jobs/{job}/log`.
-pub(super) fn named(state: &State, route: &str, path: &str) -> Named {
+pub(super) fn named(state: &State, route: &str, path: &str) -> Resource {
     for (name, value) in route.split('/').zip(path.split('/')) {
         let place = match name {
             "{application}" => value
@@ -36,7 +36,7 @@ pub(super) fn named(state: &State, route: &str, path: &str) -> Named {
             "{run}" => value.parse().ok().and_then(|run| state.place_of_run(run)),
             _ => continue,
         };
-        return place.map_or(Named::Unknown, Named::Place);
+        return place.map_or(Resource::Unknown, Resource::Place);
     }
-    Named::Nothing
+    Resource::Nothing
 }

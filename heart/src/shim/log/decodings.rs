@@ -12,7 +12,7 @@ const JSON_DEPTH: usize = 2;
 
 /// The output, read in one way.
 #[derive(Debug, Default)]
-pub(super) struct Reading {
+pub(super) struct Decoding {
     pub(super) bytes: Vec<u8>,
     /// The offset in the output at which each of these bytes ends.
     ends: Vec<usize>,
@@ -23,7 +23,7 @@ pub(super) struct Reading {
 /// Decodes the beginning of a text, and returns how many bytes it has read; none if the text ends too early.
 type Decode = fn(&[u8], &mut Vec<u8>) -> Option<usize>;
 
-impl Reading {
+impl Decoding {
     /// All different readings of `output`.
     pub(super) fn all_of(output: &[u8]) -> Vec<Self> {
         let mut all = vec![Self::without_control_codes(output)];
@@ -173,8 +173,8 @@ mod tests {
     use super::*;
 
     fn readings(output: &str) -> Vec<String> {
-        let all = Reading::all_of(output.as_bytes());
-        let text = |reading: &Reading| String::from_utf8_lossy(&reading.bytes).into_owned();
+        let all = Decoding::all_of(output.as_bytes());
+        let text = |reading: &Decoding| String::from_utf8_lossy(&reading.bytes).into_owned();
         all.iter().map(text).collect()
     }
 
@@ -193,7 +193,7 @@ mod tests {
     #[test]
     fn what_has_not_arrived_is_not_read() {
         for output in ["a\u{1b}[3", "a\\", "a\\u00f", "a\\ud83d\\u", "a%2", "a%"] {
-            let all = Reading::all_of(output.as_bytes());
+            let all = Decoding::all_of(output.as_bytes());
             assert_eq!(all.last().unwrap().read, 1, "{output:?}");
             assert_eq!(all.last().unwrap().bytes, b"a", "{output:?}");
         }

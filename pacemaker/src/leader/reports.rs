@@ -16,7 +16,7 @@ const STALL: Span = Span(1_500);
 
 /// The sightings, and what is needed to keep late reports out of them.
 #[derive(Debug, Default)]
-pub(super) struct Heard {
+pub(super) struct LatestReports {
     pub(super) sightings: Sightings,
     /// Hearts that have reported since the last plan.
     pub(super) reported: BTreeSet<NodeId>,
@@ -27,7 +27,7 @@ pub(super) struct Heard {
     former_routers: BTreeMap<NodeId, u64>,
 }
 
-impl Heard {
+impl LatestReports {
     /// Notices if this process was stalled. Nodes were not silent just because it did not hear them, so each gets
     /// another TTL, as after an election.
     pub(super) fn begin_pass(&mut self, now: Timestamp) {
@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn only_news_make_a_pass_due_and_late_reports_are_ignored() {
-        let mut heard = Heard::default();
+        let mut heard = LatestReports::default();
         let mut take = |incarnation, sequence, routes| {
             let report = Report {
                 cluster: String::new(),
@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn nodes_are_not_blamed_for_what_a_stalled_leader_did_not_hear() {
-        let mut heard = Heard::default();
+        let mut heard = LatestReports::default();
         heard.sightings.elected = Timestamp(1_000);
 
         heard.begin_pass(Timestamp(20_000));

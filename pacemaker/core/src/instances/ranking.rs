@@ -32,7 +32,7 @@ const SPARES_MAX: usize = 2;
 type Rank = (u8, Timestamp, InstanceId);
 
 /// The assigned instances of a type, by kind, each kind sorted by rank.
-pub(crate) struct Crew<'a> {
+pub(crate) struct RankedInstances<'a> {
     settled: Vec<&'a Instance>,
     worn: Vec<&'a Instance>,
     leaving: Vec<&'a Instance>,
@@ -43,7 +43,7 @@ pub(crate) struct Crew<'a> {
     is_moving: bool,
 }
 
-impl<'a> Crew<'a> {
+impl<'a> RankedInstances<'a> {
     pub(crate) fn new(
         state: &State,
         spec: &InstanceTypeSpec,

@@ -75,7 +75,7 @@ async fn read(connection: &Connection, instance: InstanceId) -> Option<Vec<Strin
 fn shown(output: &Bytes) -> Vec<String> {
     let lines = output.split(|byte| *byte == b'\n');
     lines
-        .map(heart::last_words::on_terminal)
+        .map(heart::last_output::on_terminal)
         .filter(|line| !line.is_empty())
         .map(|line| match line.char_indices().nth(LINE_MAX_CHARACTERS) {
             Some((end, _)) => format!("{} …", &line[..end]),

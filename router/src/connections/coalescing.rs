@@ -14,9 +14,9 @@ const TOGETHER_MAX_BYTES: usize = 2_048;
 
 /// A socket that joins short pieces before sending them.
 #[derive(Debug)]
-pub(crate) struct Gathering<T>(pub(crate) T);
+pub(crate) struct CoalescingSocket<T>(pub(crate) T);
 
-impl<T: AsyncRead + Unpin> AsyncRead for Gathering<T> {
+impl<T: AsyncRead + Unpin> AsyncRead for CoalescingSocket<T> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         ctx: &mut Context<'_>,
@@ -26,7 +26,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Gathering<T> {
     }
 }
 
-impl<T: AsyncWrite + Unpin> AsyncWrite for Gathering<T> {
+impl<T: AsyncWrite + Unpin> AsyncWrite for CoalescingSocket<T> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         ctx: &mut Context<'_>,
@@ -86,7 +86,7 @@ mod tests {
             .await
             .unwrap();
         let (mut peer, _) = listener.accept().await.unwrap();
-        let mut socket = Gathering(stream);
+        let mut socket = CoalescingSocket(stream);
         let long = vec![b'x'; TOGETHER_MAX_BYTES];
 
         for pieces in [

@@ -14,12 +14,12 @@ use crate::connections::activity::Activity;
 
 /// A client's socket that records when data is sent, and when the client stops reading.
 #[derive(Debug)]
-pub(crate) struct Noting {
+pub(crate) struct TrackedSocket {
     pub(crate) stream: TcpStream,
     pub(crate) activity: Arc<Activity>,
 }
 
-impl Noting {
+impl TrackedSocket {
     fn note(&self, result: &Poll<io::Result<usize>>) {
         match result {
             Poll::Ready(result) => {
@@ -31,7 +31,7 @@ impl Noting {
     }
 }
 
-impl AsyncRead for Noting {
+impl AsyncRead for TrackedSocket {
     fn poll_read(
         mut self: Pin<&mut Self>,
         ctx: &mut Context<'_>,
@@ -41,7 +41,7 @@ impl AsyncRead for Noting {
     }
 }
 
-impl AsyncWrite for Noting {
+impl AsyncWrite for TrackedSocket {
     fn poll_write(
         mut self: Pin<&mut Self>,
         ctx: &mut Context<'_>,

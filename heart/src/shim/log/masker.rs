@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use common::secret::MASK;
 
+use super::decodings::Decoding;
 use super::masks::Masks;
-use super::readings::Reading;
 
 /// The most output to hold back: more than one piece of a secret needs, including escapes. This limits the wait for a
 /// program that prints color codes without end.
@@ -15,31 +15,31 @@ const HELD_MAX_BYTES: usize = 16 << 10;
 
 /// Masks secrets in a stream.
 #[derive(Debug)]
-pub(crate) struct Blotter {
+pub(crate) struct Masker {
     masks: Arc<Masks>,
     /// Output that may be the beginning of a secret.
     held: Vec<u8>,
     /// How much of it belongs to a secret that has already been masked.
     covered: usize,
     /// True if the output ends with a mask.
-    is_blotted: bool,
+    is_masked: bool,
 }
 
-impl Blotter {
+impl Masker {
     /// The state at the beginning of a stream.
     pub(crate) fn new(masks: Arc<Masks>) -> Self {
         Self {
             masks,
             held: Vec::new(),
             covered: 0,
-            is_blotted: false,
+            is_masked: false,
         }
     }
 
     /// Takes the next bytes of the stream, and appends to `output` what is certainly not the beginning of a secret.
     pub(crate) fn pass(&mut self, bytes: &[u8], output: &mut Vec<u8>) {
         self.held.extend_from_slice(bytes);
-        let readings = Reading::all_of(&self.held);
+        let readings = Decoding::all_of(&self.held);
         let beginnings = readings.iter().map(|one| self.masks.beginning(one));
         let first = beginnings.min().unwrap_or_default();
         let end = first.max(self.held.len().saturating_sub(HELD_MAX_BYTES));
@@ -48,12 +48,12 @@ impl Blotter {
 
     /// Appends the rest.
     pub(crate) fn finish(&mut self, output: &mut Vec<u8>) {
-        let readings = Reading::all_of(&self.held);
+        let readings = Decoding::all_of(&self.held);
         self.tell(&readings, self.held.len(), output);
     }
 
     /// Appends the held output up to `end`, with secrets masked.
-    fn tell(&mut self, readings: &[Reading], end: usize, output: &mut Vec<u8>) {
+    fn tell(&mut self, readings: &[Decoding], end: usize, output: &mut Vec<u8>) {
         let found = readings.iter().flat_map(|one| self.masks.find(one));
         let mut secrets: Vec<Range<usize>> = found.chain(once(0..self.covered)).collect();
         secrets.retain(|secret| secret.start < end);
@@ -62,17 +62,17 @@ impl Blotter {
         for Range { start, end: last } in secrets {
             if start > told {
                 output.extend_from_slice(&self.held[told..start]);
-                self.is_blotted = false;
+                self.is_masked = false;
             }
-            if last > told && !self.is_blotted {
+            if last > told && !self.is_masked {
                 output.extend_from_slice(MASK.as_bytes());
-                self.is_blotted = true;
+                self.is_masked = true;
             }
             told = told.max(last);
         }
         if end > told {
             output.extend_from_slice(&self.held[told..end]);
-            self.is_blotted = false;
+            self.is_masked = false;
         }
         self.covered = told.max(self.covered).saturating_sub(end);
         self.held.drain(..end);
@@ -87,30 +87,30 @@ mod tests {
 
     use super::*;
 
-    fn blotted(secrets: &[&str], parts: &[&[u8]]) -> String {
+    fn masked(secrets: &[&str], parts: &[&[u8]]) -> String {
         let secrets: Vec<String> = secrets.iter().map(|text| (*text).to_owned()).collect();
-        let mut blotter = Blotter::new(Arc::new(Masks::of(&secrets).unwrap()));
+        let mut masker = Masker::new(Arc::new(Masks::of(&secrets).unwrap()));
         let mut output = Vec::new();
         for part in parts {
-            blotter.pass(part, &mut output);
+            masker.pass(part, &mut output);
         }
-        blotter.finish(&mut output);
+        masker.finish(&mut output);
         String::from_utf8(output).unwrap()
     }
 
     #[test]
-    fn secrets_are_blotted_out_however_they_arrive() {
-        assert_eq!(blotted(&["sesame"], &[b"open ses", b"ame!"]), "open •••!");
-        assert_eq!(blotted(&["abc", "abcdef"], &[b"abc", b"def"]), "•••");
-        assert_eq!(blotted(&["abc", "abcdef"], &[b"abc", b"dex"]), "•••dex");
-        assert_eq!(blotted(&["aab"], &[b"aaa", b"ab"]), "aa•••");
+    fn secrets_are_masked_however_they_arrive() {
+        assert_eq!(masked(&["sesame"], &[b"open ses", b"ame!"]), "open •••!");
+        assert_eq!(masked(&["abc", "abcdef"], &[b"abc", b"def"]), "•••");
+        assert_eq!(masked(&["abc", "abcdef"], &[b"abc", b"dex"]), "•••dex");
+        assert_eq!(masked(&["aab"], &[b"aaa", b"ab"]), "aa•••");
         // The last letter of this secret may also be the first of another one.
-        assert_eq!(blotted(&["aba"], &[b"aba", b"", b"c"]), "•••c");
+        assert_eq!(masked(&["aba"], &[b"aba", b"", b"c"]), "•••c");
         assert!(Masks::of(&[]).is_none());
     }
 
     #[test]
-    fn secrets_are_blotted_out_however_they_are_written() {
+    fn secrets_are_masked_however_they_are_written() {
         let secret = "pä\"ss/w\\rd 4%1+🔑";
         for (written, shown) in [
             ("as it is: pä\"ss/w\\rd 4%1+🔑.", "as it is: •••."),
@@ -135,17 +135,17 @@ mod tests {
                 "/?a=•••&b=1",
             ),
         ] {
-            assert_eq!(blotted(&[secret], &[written.as_bytes()]), shown);
+            assert_eq!(masked(&[secret], &[written.as_bytes()]), shown);
             let bytes: Vec<&[u8]> = written.as_bytes().chunks(1).collect();
-            assert_eq!(blotted(&[secret], &bytes), shown, "byte by byte");
+            assert_eq!(masked(&[secret], &bytes), shown, "byte by byte");
         }
     }
 
     #[test]
-    fn passwords_are_blotted_out_in_base64() {
+    fn passwords_are_masked_in_base64() {
         for user in ["a", "ab", "abc"] {
             let login = STANDARD.encode(format!("{user}:open-sesame"));
-            let shown = blotted(&["open-sesame"], &[login.as_bytes()]);
+            let shown = masked(&["open-sesame"], &[login.as_bytes()]);
 
             let rest = shown.replace("•••", "");
             assert!(login.starts_with(&rest[..2]), "{shown}");
@@ -154,10 +154,10 @@ mod tests {
     }
 
     #[test]
-    fn a_long_secret_is_one_blot_and_its_parts_are_blotted_out_too() {
+    fn a_long_secret_is_one_mask_and_its_parts_are_masked_too() {
         let key: String = (0..200).map(|number| format!("{number:x}")).collect();
         let line = format!("<{key}> <{}>", &key[100..300]);
-        let shown = blotted(&[&key], &line.as_bytes().chunks(7).collect::<Vec<_>>());
+        let shown = masked(&[&key], &line.as_bytes().chunks(7).collect::<Vec<_>>());
 
         assert!(shown.starts_with("<•••> <"), "{shown}");
         assert!(shown.contains("•••") && shown.len() < 150, "{shown}");
@@ -166,16 +166,16 @@ mod tests {
     #[test]
     fn a_line_is_told_before_the_next_one_comes() {
         let masks = Masks::of(&["sesame".to_owned()]).unwrap();
-        let mut blotter = Blotter::new(Arc::new(masks));
+        let mut masker = Masker::new(Arc::new(masks));
         let mut output = Vec::new();
 
-        blotter.pass(b"\x1b[32mready\x1b[0m\r\n", &mut output);
+        masker.pass(b"\x1b[32mready\x1b[0m\r\n", &mut output);
 
         assert_eq!(output, b"\x1b[32mready\x1b[0m\r\n");
-        blotter.pass(&b"\x1b[0m".repeat(HELD_MAX_BYTES), &mut output);
-        blotter.pass(b"s", &mut output);
-        blotter.pass(&b"\x1b[0m".repeat(HELD_MAX_BYTES), &mut output);
-        assert!(blotter.held.len() <= HELD_MAX_BYTES);
+        masker.pass(&b"\x1b[0m".repeat(HELD_MAX_BYTES), &mut output);
+        masker.pass(b"s", &mut output);
+        masker.pass(&b"\x1b[0m".repeat(HELD_MAX_BYTES), &mut output);
+        assert!(masker.held.len() <= HELD_MAX_BYTES);
     }
 
     proptest! {
@@ -187,8 +187,8 @@ mod tests {
             cuts.extend([0, text.len()]);
             cuts.sort_unstable();
             let parts: Vec<&[u8]> = cuts.windows(2).map(|cut| &text.as_bytes()[cut[0]..cut[1]]).collect();
-            let whole = blotted(&secrets, &[text.as_bytes()]);
-            prop_assert_eq!(&blotted(&secrets, &parts), &whole);
+            let whole = masked(&secrets, &[text.as_bytes()]);
+            prop_assert_eq!(&masked(&secrets, &parts), &whole);
             prop_assert!(!whole.contains("aaaa"));
         }
     }

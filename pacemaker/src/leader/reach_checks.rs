@@ -20,13 +20,13 @@ const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Asks routers, which answer in their next reports.
 #[derive(Debug)]
-pub(super) struct Asker {
+pub(super) struct ReachChecker {
     connections: Connections,
     running: JoinSet<NodeId>,
     under_way: BTreeSet<NodeId>,
 }
 
-impl Asker {
+impl ReachChecker {
     pub(super) fn new(connections: Connections) -> Self {
         Self {
             connections,
