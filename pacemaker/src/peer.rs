@@ -3,7 +3,7 @@
 //! ```text
 //! GET /v1/peer, Upgrade: pm-peer/1 ──► u32 length | u8 version | u64 number | MessagePack
 //! ```
-//! A [`Link`] is the requesting side of a connection to one peer; `answering.rs` is the answering side. A link
+//! A [`Link`] is the requesting side of a connection to one peer; `peer_server.rs` is the answering side. A link
 //! reconnects whenever its connection ends. Its requests are pipelined, and answered in any order. Each pair of
 //! pacemakers has two links in each direction: one for what must be quick (votes, heartbeats, forwarded requests), and
 //! one for what may be large (entries, snapshots).

@@ -18,6 +18,9 @@
 //! | supervisor | caller's runtime | shutdown, ended workers | [`Running::finished`] |
 //! | access log | own thread | lines of requests | `access.log` |
 //!
+//! To read how a request travels, read `serve`, `connections::connection`, `http::protocol`, `http::proxy` (with every
+//! retry) and its parts `prepared`, `backends` and `outgoing`, then `upstream::exchange`, in this order.
+//!
 //! **Limit:** if no pacemaker has responded to a router for longer than the node's TTL, the router no longer counts as
 //! live, and the cluster stops waiting for it. An instance may then be stopped, and eventually its port be reused,
 //! while this router's table still names it. Before that, no port is reused until every live router has acknowledged a

@@ -1,6 +1,6 @@
 //! Handles one request: finds the route, chooses a backend, forwards, responds.
 //!
-//! A request is only sent again if that cannot have any effect twice: either nothing of it was sent, or its method is
+//! A retry happens only if the request cannot have any effect twice: either nothing of it was sent, or its method is
 //! idempotent, it has no body, and no response arrived; the latter allows one repetition. Another backend is
 //! preferred. A backend may close an idle connection just when it is reused. Then the request is repeated on a new
 //! connection; a `POST` only if hyper still holds all of it. A machine that has vanished never closes its connections.
@@ -193,7 +193,7 @@ async fn exchange(
         match attempt(worker, record, &chosen, prepared, &mut failed).await {
             Ok(answer) => return Ok(answer),
             Err(Attempt::Final(refusal)) => return Err(refusal),
-            Err(Attempt::Again(refusal)) => last = Some(refusal),
+            Err(Attempt::Retry(refusal)) => last = Some(refusal),
         }
     }
     Err(last.unwrap_or(Refusal::BackendRefused))
@@ -202,7 +202,7 @@ async fn exchange(
 /// How one attempt failed.
 enum Attempt {
     /// Another attempt is allowed; this is the error if none is left.
-    Again(Refusal),
+    Retry(Refusal),
     /// The request must not be sent again.
     Final(Refusal),
 }
@@ -228,7 +228,7 @@ async fn attempt(
             Ok(connection) => connection,
             Err(refusal) => {
                 failed.exclude(backend);
-                return Err(Attempt::Again(refusal));
+                return Err(Attempt::Retry(refusal));
             }
         },
     };
@@ -248,7 +248,7 @@ async fn attempt(
             } else {
                 failed.exclude(backend);
             }
-            Err(judge(outgoing, failure, failed))
+            Err(decide_retry(outgoing, failure, failed))
         }
     }
 }
@@ -301,13 +301,13 @@ fn give_up(backend: &Backend, failed: &mut FailedAttempts) -> Attempt {
     tracing::debug!(instance = backend.instance.0, address = %backend.address, "a backend vanished during a request");
     failed.exclude(backend);
     match std::mem::replace(&mut failed.was_sent, true) {
-        false => Attempt::Again(Refusal::BackendUnreachable),
+        false => Attempt::Retry(Refusal::BackendUnreachable),
         true => Attempt::Final(Refusal::BackendUnreachable),
     }
 }
 
 /// Decides whether a request that got no response may be sent again.
-fn judge(
+fn decide_retry(
     outgoing: &mut Outgoing,
     mut failure: SendFailure,
     failed: &mut FailedAttempts,
@@ -329,7 +329,7 @@ fn judge(
         return Attempt::Final(Refusal::BackendProtocol);
     }
     if outgoing.give_back(unsent) && !was_sent_before {
-        Attempt::Again(Refusal::BackendClosed)
+        Attempt::Retry(Refusal::BackendClosed)
     } else {
         Attempt::Final(Refusal::BackendClosed)
     }
