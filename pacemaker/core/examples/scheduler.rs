@@ -351,7 +351,8 @@ impl Bench {
         let mut ticks = 0;
         while processor_seconds() - begun < TICK_SECONDS {
             // Reading the clock costs as much as a tick, so the batches grow.
-            for _ in 0..=ticks {
+            let batch = ticks + 1;
+            for _ in 0..batch {
                 self.hear(node, reports.clone());
                 // Time stands still, or the other nodes would seem silent after many ticks.
                 self.now = now;

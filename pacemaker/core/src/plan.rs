@@ -7,6 +7,11 @@
 //!
 //! A [`Planner`] remembers what it has examined, so that the cost of a tick depends on what has changed, and not on
 //! the size of the cluster. [`plan`] examines everything, with the same result.
+//!
+//! That memory earns its lines. With 100,000 instances on 5,000 nodes, a tick without news takes 1.7 µs of processor
+//! time with it and 61 ms without (`scripts/bench-scheduler`). The leader plans after every command and every report
+//! with news, so it could handle only 16 of them per second. [`plan`] is just a new planner's first tick, and tests
+//! compare the two.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
