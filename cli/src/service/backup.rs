@@ -69,17 +69,7 @@ pub(super) async fn run(
         let before = service.plan.map_or(KEEP, |plan| plan.keep);
         let keep = arguments.keep.unwrap_or(before);
         let plan = (hours > 0).then_some(BackupPlan { hours, keep });
-        let planned = client
-            .change(&PLAN, names, &PlanRequest { plan }, Some(&key))
-            .await;
-        planned.map_err(connection.failed(doing))?;
-        return connection.output.result(&plan, |plan| match plan {
-            Some(BackupPlan { hours, keep }) => format!(
-                "`{}` is backed up every {hours} h, and the last {keep} backups are kept.",
-                service.name
-            ),
-            None => format!("Stopped the scheduled backups of `{}`.", service.name),
-        });
+        return schedule(connection, names, plan, doing).await;
     }
     if let Some(number) = arguments.delete {
         let one = (application.id, service.name.clone(), number);
@@ -130,6 +120,25 @@ pub(super) async fn run(
             bytes(backup.size)
         ),
         None => "Made the backup, which newer ones have already replaced.".to_owned(),
+    })
+}
+
+async fn schedule(
+    connection: &Connection,
+    names: (ApplicationId, ServiceName),
+    plan: Option<BackupPlan>,
+    doing: String,
+) -> Result<(), CommandError> {
+    let (service, key, request) = (names.1.clone(), idempotency_key()?, PlanRequest { plan });
+    let planned = connection.client.change(&PLAN, names, &request, Some(&key));
+    planned.await.map_err(connection.failed(doing))?;
+    connection.output.result(&plan, |plan| match plan {
+        Some(BackupPlan { hours, keep }) => {
+            format!(
+                "`{service}` is backed up every {hours} h, and the last {keep} backups are kept."
+            )
+        }
+        None => format!("Stopped the scheduled backups of `{service}`."),
     })
 }
 

@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn test_of_the_schema_leaves_out_rows_only() {
+    fn only_rows_are_left_out_to_test_the_schema() {
         let dump = "CREATE INDEX a ON b (c);\nCOPY public.b (c) FROM stdin;\n1\n\\.\nINSERT INTO b VALUES (2);\n\
                     ALTER TABLE b ADD CHECK (c > 0);\n";
 

@@ -361,7 +361,9 @@ impl State {
                 let why = format!("package {} is not in the store", content.digest);
                 Err(reject(RejectionCode::PackageNotFound, why))
             }
-            _ => Ok(()),
+            BackupLocation::Pacemakers
+            | BackupLocation::Bucket { .. }
+            | BackupLocation::Beside { .. } => Ok(()),
         }
     }
 
