@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use common::api::NoQuery;
 use common::api::offers::{CHECK, LIST, Offer, OfferView, PUT, REMOVE};
 use common::id::{PluginName, WorkspaceStub};
-use common::manifest::service::PROGRAM;
+use common::manifest::service::{FILESYSTEM, PROGRAM};
 use common::secret::Secret;
 
 use crate::connection::{Connection, idempotency_key};
@@ -17,7 +17,7 @@ use crate::value;
 pub(crate) enum OfferVerb {
     /// List the services that manifests can ask for.
     List,
-    /// Offer databases on a server to applications.
+    /// Offer databases on a server, or directories on shared storage, to applications.
     ///
     /// The server's password is asked for.
     Add(OfferArguments),
@@ -39,6 +39,7 @@ pub(crate) enum OfferVerb {
   pm offer add paasmaker.service.postgres --host db1 --user postgres
   pm offer add small-mysql --plugin paasmaker.service.mysql --host db2 --user root --only test
   pm offer add paasmaker.service.s3bucket --host s3.eu-central-1.amazonaws.com --user KEY
+  pm offer add media --plugin paasmaker.service.filesystem --path /mnt/nfs
 Manifests name the offer as `plugin`. Adding an offer again changes it.")]
 pub(crate) struct OfferArguments {
     /// The name that manifests write as `plugin`.
@@ -49,7 +50,7 @@ pub(crate) struct OfferArguments {
     /// The server's hostname, as applications and pacemakers reach it.
     ///
     /// For S3 without encryption, write http://HOST.
-    #[arg(long, required_unless_present = "program", requires = "user")]
+    #[arg(long, required_unless_present_any = ["program", "path"], requires = "user")]
     host: Option<String>,
     /// The server's port, if it is not the usual one.
     #[arg(long, value_parser = value::port)]
@@ -63,10 +64,13 @@ pub(crate) struct OfferArguments {
     /// Use a program of your own: the one with this name in `services` in the pacemakers' data directory.
     #[arg(long, conflicts_with_all = ["host", "plugin"])]
     program: bool,
+    /// The mount point of storage that all nodes share, for the plugin paasmaker.service.filesystem.
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["host", "port", "connections", "program"])]
+    path: Option<String>,
     /// Only for applications of this workspace; may be repeated.
     #[arg(long, value_name = "WORKSPACE")]
     only: Vec<WorkspaceStub>,
-    /// The server has moved here, with all the data that applications have on it.
+    /// The server or the storage has moved here, with all the data that applications have on it.
     #[arg(long)]
     moved: bool,
 }
@@ -109,16 +113,19 @@ async fn add(connection: &Connection, arguments: &OfferArguments) -> Result<(), 
         Some(user) => Secrets::new(&doing).ask(&format!("Password of {user}"))?,
         None => Secret::default(),
     };
-    let program = PluginName::parse(PROGRAM)
-        .ok()
-        .filter(|_| arguments.program);
-    let plugin = program.or_else(|| arguments.plugin.clone());
+    let program = arguments.program.then_some(PROGRAM);
+    let implied = program.or_else(|| arguments.path.as_ref().map(|_| FILESYSTEM));
+    let plugin = arguments
+        .plugin
+        .clone()
+        .or_else(|| PluginName::parse(implied?).ok());
     let offer = Offer {
         plugin: plugin.unwrap_or_else(|| name.clone()),
         hostname: arguments.host.clone().unwrap_or_default(),
         port: arguments.port,
         username: arguments.user.clone().unwrap_or_default(),
         password,
+        path: arguments.path.clone(),
         connections: arguments.connections,
         workspaces: arguments.only.iter().cloned().collect(),
         is_moved: arguments.moved,
@@ -135,10 +142,11 @@ async fn add(connection: &Connection, arguments: &OfferArguments) -> Result<(), 
         .await;
     let checked = checked.map_err(connection.failed(format!("use the new offer `{name}`")))?;
     connection.output.result(&checked, |checked| {
-        format!(
-            "Manifests can now ask for `plugin: {name}` under `services`. The server's version is {}.",
-            checked.version
-        )
+        let detail = match &arguments.path {
+            Some(path) => format!("Every node with a pacemaker or a heart must mount {path}"),
+            None => format!("The server's version is {}", checked.version),
+        };
+        format!("Manifests can now ask for `plugin: {name}` under `services`. {detail}.")
     })
 }
 
@@ -156,7 +164,7 @@ fn in_words(offers: &[OfferView]) -> String {
             offer.name.to_string(),
             offer.plugin.to_string(),
             match offer.hostname.is_empty() {
-                true => String::new(),
+                true => offer.path.clone().unwrap_or_default(),
                 false => format!("{}:{}", offer.hostname, offer.port),
             },
             workspaces,

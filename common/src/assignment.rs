@@ -15,6 +15,7 @@ use crate::id::{
 use crate::instance::{Failure, InstanceGoal, InstanceState};
 use crate::protocol::ProtocolVersion;
 use crate::secret::{Hidden, Secret};
+use crate::shared_directory::SharedDirectory;
 use crate::time::{Span, Timestamp};
 
 /// The time to stop an exclusive instance of a disconnected node after its lease has expired, whatever its manifest
@@ -111,6 +112,9 @@ pub struct AssignedInstance {
     /// The directories of its services (`paasmaker.service.filesystem`), named as in [`directory_name`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub directories: Vec<String>,
+    /// Its directories on shared storage.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shared_directories: Vec<SharedDirectory>,
     /// The resources that it may use.
     #[serde(default, skip_serializing_if = "Limits::are_none")]
     pub limits: Limits,
@@ -264,6 +268,9 @@ pub struct AssignedBuild {
     /// The service directories for release commands, as for an instance.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub directories: Vec<String>,
+    /// The directories on shared storage, as for an instance.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shared_directories: Vec<SharedDirectory>,
     /// A one-off command, which runs after the scripts and does not create a package either.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<AssignedRun>,

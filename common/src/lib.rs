@@ -42,6 +42,7 @@ pub mod rights;
 pub mod routing_table;
 pub mod secret;
 pub mod settings;
+pub mod shared_directory;
 pub mod statistics;
 pub mod text;
 pub mod time;

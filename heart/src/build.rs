@@ -32,6 +32,7 @@ use crate::removal::discard;
 use crate::runtime::{self, Chosen};
 use crate::sandbox::{Data, SandboxInputs};
 use crate::script::Scripts;
+use crate::shared_directories;
 use crate::shim::{LogLimits, Secrets};
 
 pub(crate) use cache::Cache;
@@ -208,6 +209,8 @@ impl Shared {
             None => runtime::add_usual_names(&mut environment, directory, home.is_some())?,
         }
         let user = self.owner(home, &assigned.subject)?;
+        let shared = &assigned.shared_directories;
+        shared_directories::check(shared, user).await?;
         let data = Data {
             directory: self.directories.data(assigned.subject.application_id),
             names: &assigned.directories,
@@ -218,12 +221,14 @@ impl Shared {
         })?;
         if home.is_none() {
             data.show_as_it_is(&mut environment);
+            shared_directories::show_as_they_are(shared, &mut environment);
         }
         let cache = self.cache_of(assigned, user)?;
         if let Some(cache) = &cache {
             cache.show(&mut environment, home.is_some());
         }
         let cached = cache.iter().map(Cache::mounts);
+        let others = shared_directories::mounts(shared).chain(cached);
         let sandbox = home.map(|home| {
             self.planner.plan(SandboxInputs {
                 application: assigned.subject.application_id,
@@ -231,7 +236,7 @@ impl Shared {
                 directory,
                 run: format!("build.{}", assigned.job),
                 limits: self.limits_of(assigned),
-                mounts: data.mounts().chain(cached).collect(),
+                mounts: data.mounts().chain(others).collect(),
             })
         });
         let secrets = Secrets::part(&mut environment, &assigned.secrets);

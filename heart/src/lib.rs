@@ -58,6 +58,7 @@ mod report;
 mod room;
 mod runs;
 mod script;
+mod shared_directories;
 mod snapshot;
 mod start;
 mod sync;

@@ -66,6 +66,7 @@ pub(crate) fn instance(id: u64) -> AssignedInstance {
         exclusive: false,
         home: None,
         directories: Vec::new(),
+        shared_directories: Vec::new(),
         limits: Limits::default(),
         health: None,
         stop: StopSpec::default(),
@@ -104,6 +105,7 @@ pub(crate) fn build(job: u64) -> AssignedBuild {
         is_release: false,
         run: None,
         directories: Vec::new(),
+        shared_directories: Vec::new(),
         timeout: Span::seconds(60),
     }
 }

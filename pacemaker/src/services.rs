@@ -17,6 +17,7 @@ mod providing;
 mod redis;
 mod renewal;
 mod servers;
+mod shared_directory;
 mod transfer;
 
 use std::collections::{BTreeMap, BTreeSet};

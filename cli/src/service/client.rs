@@ -130,13 +130,13 @@ fn services() -> Result<Map<String, Value>, CommandError> {
         .map_err(|_| failed("this command only works inside an application"))
 }
 
-/// The paths of all directory services.
+/// The paths of all directory services on this node.
 fn directories() -> Result<Vec<PathBuf>, CommandError> {
     let services = services()?;
     let paths = services.values().filter_map(|credentials| {
         let is_directory = credentials.get("protocol")?.as_str()? == "directory";
         let path = credentials.get("directory")?.as_str()?;
-        is_directory.then(|| path.into())
+        (is_directory && credentials.get("shared").is_none()).then(|| path.into())
     });
     Ok(paths.collect())
 }

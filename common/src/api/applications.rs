@@ -16,6 +16,7 @@ use crate::id::{
     PluginName, ServiceName, VersionId, VersionNumber, WorkspaceStub,
 };
 use crate::instance::{Failure, GoneInstance, InstanceGoal, InstanceState};
+use crate::manifest::service::FILESYSTEM;
 use crate::origin::Origin;
 use crate::revision::Revision;
 use crate::rights::UserRole;
@@ -275,6 +276,15 @@ pub struct ServiceView {
     /// The last test restore, and before it the last full one that succeeded, if that is another.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tests: Vec<TestRestore>,
+}
+
+impl ServiceView {
+    /// True for a directory on storage that all nodes mount.
+    #[must_use]
+    pub fn is_shared_directory(&self) -> bool {
+        let kind = self.kind.as_ref();
+        kind.is_some_and(|kind| kind.as_str() == FILESYSTEM && *kind != self.plugin)
+    }
 }
 
 /// A version.

@@ -62,6 +62,9 @@ pub struct Offer {
     /// The password of the account.
     #[serde(default)]
     pub password: Secret,
+    /// For `paasmaker.service.filesystem`: the absolute path at which all nodes mount the shared storage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
     /// How many connections each application may have at the same time; limited only by the server if omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connections: Option<u32>,
@@ -84,6 +87,9 @@ pub struct OfferView {
     pub hostname: String,
     /// The server's port.
     pub port: u16,
+    /// The mount point, if the offer is shared storage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
     /// The workspaces whose applications may use the offer; all if empty.
     pub workspaces: BTreeSet<WorkspaceStub>,
     /// How many services use the offer.

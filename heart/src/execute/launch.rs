@@ -22,6 +22,7 @@ use crate::local::{Event, FENCE_GRACE};
 use crate::runtime::{Chosen, Start};
 use crate::sandbox::{Data, Mount, PM, Sandbox, SandboxInputs};
 use crate::script::{STARTUP_LIMIT, Scripts};
+use crate::shared_directories;
 use crate::shim::{Lease, LogLimits, ProcessRecord, Secrets, Specification, Streams};
 
 use super::supervise::{Stage, Supervision};
@@ -72,11 +73,22 @@ impl Launch {
         self.one_off.as_ref().is_some_and(|one| one.is_delegated)
     }
 
+    /// True if this runs the client of a service.
+    fn is_client(&self) -> bool {
+        self.one_off.as_ref().is_some_and(OneOff::is_client)
+    }
+
+    /// The mounts of the application's directories on shared storage.
+    fn shared_mounts(&self) -> impl Iterator<Item = Mount> {
+        let directories = &self.assigned.shared_directories;
+        let of_client = shared_directories::client_mounts(directories).filter(|_| self.is_client());
+        shared_directories::mounts(directories).chain(of_client)
+    }
+
     /// Creates the application's directories. Returns the mount that only the client of a service sees.
     fn make_data(&self, data: &Data<'_>, user: Option<u32>) -> io::Result<Option<Mount>> {
         data.make(user)?;
-        let is_client = self.one_off.as_ref().is_some_and(OneOff::is_client);
-        let has_files = is_client && !data.names.is_empty();
+        let has_files = self.is_client() && !data.names.is_empty();
         has_files.then(|| data.mount_for_client(user)).transpose()
     }
 }
@@ -134,6 +146,8 @@ impl Shared {
     /// Starts the process of an instance that is laid out.
     pub(crate) async fn start(&self, launch: Launch) -> Result<ProcessRecord, Failure> {
         let assigned = &launch.assigned;
+        let user = self.owner(assigned.home.as_deref(), &assigned.subject)?;
+        shared_directories::check(&assigned.shared_directories, user).await?;
         let prepared = self.prepare(&launch)?;
         if launch.needs_startup && !assigned.startup.is_empty() {
             let scripts = prepared.startup(assigned);
@@ -171,25 +185,7 @@ impl Shared {
         let mut environment =
             environment::of_instance(assigned, launch.port, &self.node_tags, &places);
         let runtime = Chosen::of(&assigned.runtime)?;
-        let pm = match home {
-            Some(_) => Path::new(PM),
-            None => &self.shim_program,
-        };
-        let arguments = match &launch.one_off {
-            Some(OneOff { command, .. }) => {
-                let program = launch
-                    .is_delegated()
-                    .then(|| pm.to_string_lossy().into_owned());
-                Ok(program.into_iter().chain(command.iter().cloned()).collect())
-            }
-            None => runtime.arguments(&Start {
-                assigned,
-                port: launch.port,
-                code: directory.tree_or_code(),
-                pm,
-                is_local: self.address.borrow().is_loopback(),
-            }),
-        }?;
+        let arguments = self.arguments(launch, &runtime)?;
         runtime.add_to(&mut environment, &directory, home.is_some())?;
         let user = self.owner(home, &assigned.subject)?;
         let data = Data {
@@ -206,15 +202,19 @@ impl Shared {
             })?;
         if home.is_none() {
             data.show_as_it_is(&mut environment);
+            shared_directories::show_as_they_are(&assigned.shared_directories, &mut environment);
         }
         let cache = self.cache_of_task(launch, user)?;
         if let Some(cache) = &cache {
             cache.show(&mut environment, home.is_some());
         }
-        let cached = cache.iter().map(Cache::mounts);
+        let others = cache
+            .iter()
+            .map(Cache::mounts)
+            .chain(launch.shared_mounts());
         let mut limits = self.planner.limits(assigned.limits);
         // A backup copies databases to `/tmp`.
-        limits.disk = limits.disk.filter(|_| all_files.is_none());
+        limits.disk = limits.disk.filter(|_| !launch.is_client());
         let sandbox = home.map(|home| {
             self.planner.plan(SandboxInputs {
                 application: assigned.subject.application_id,
@@ -222,7 +222,7 @@ impl Shared {
                 directory: &directory,
                 run: format!("{}.{}", assigned.id, launch.run),
                 limits,
-                mounts: data.mounts().chain(all_files).chain(cached).collect(),
+                mounts: data.mounts().chain(all_files).chain(others).collect(),
             })
         });
         let sandbox = sandbox.transpose()?;
@@ -235,6 +235,31 @@ impl Shared {
             sandbox,
             lease: self.lease_of(assigned),
         })
+    }
+
+    /// The program to start, and its arguments.
+    fn arguments(&self, launch: &Launch, runtime: &Chosen) -> Result<Vec<String>, Failure> {
+        let assigned = &launch.assigned;
+        let directory = self.directories.instance(assigned.id);
+        let pm = match self.planner.home(assigned.home.as_deref()) {
+            Some(_) => Path::new(PM),
+            None => &self.shim_program,
+        };
+        match &launch.one_off {
+            Some(OneOff { command, .. }) => {
+                let program = launch
+                    .is_delegated()
+                    .then(|| pm.to_string_lossy().into_owned());
+                Ok(program.into_iter().chain(command.iter().cloned()).collect())
+            }
+            None => runtime.arguments(&Start {
+                assigned,
+                port: launch.port,
+                code: directory.tree_or_code(),
+                pm,
+                is_local: self.address.borrow().is_loopback(),
+            }),
+        }
     }
 
     /// The cache that delegated tasks of an application share; none without an application.

@@ -267,6 +267,7 @@ fn build(node: &Node, commands: &[&str]) -> AssignedBuild {
         is_release: false,
         run: None,
         directories: Vec::new(),
+        shared_directories: Vec::new(),
         timeout: Span::seconds(60),
     }
 }

@@ -398,6 +398,7 @@ pub(crate) fn instance(id: u64, package: PackageReference, command: &str) -> Ass
         exclusive: false,
         home: None,
         directories: Vec::new(),
+        shared_directories: Vec::new(),
         limits: Limits::default(),
         health: None,
         stop: StopSpec {

@@ -136,6 +136,7 @@ async fn build(
         is_release: false,
         run: None,
         directories: Vec::new(),
+        shared_directories: Vec::new(),
         timeout: Span::seconds(60),
     };
     node.pacemaker.assign_builds(vec![build]);

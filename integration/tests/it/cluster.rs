@@ -18,6 +18,7 @@ mod packages;
 mod partition;
 mod power;
 mod settings;
+mod shared_directories;
 mod smoke;
 mod starvation;
 mod stragglers;

@@ -22,6 +22,7 @@ pub(crate) mod offers;
 pub(crate) mod renewal;
 pub(crate) mod replaced;
 pub(crate) mod servers;
+mod shared_directories;
 pub(crate) mod test_restores;
 pub(crate) mod transfer;
 pub(crate) mod uploads;

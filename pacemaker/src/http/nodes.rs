@@ -1,6 +1,7 @@
 //! Nodes: registration, assignments, and the logs that they keep.
 
 mod administration;
+mod old_hearts;
 mod secrets;
 
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use common::id::{Generation, InstanceId, NodeId};
 use common::node::{Node, NodeDescription};
 use host::error_chain;
 use http::header::CONTENT_TYPE;
-use http::{HeaderName, StatusCode};
+use http::{HeaderMap, HeaderName, StatusCode};
 use pacemaker_core::command::{Command, DescribeNode, Outcome, RegisterNode};
 
 use crate::http::Api;
@@ -83,6 +84,7 @@ async fn assignment(
     caller: Caller,
     Path(node): Path<NodeId>,
     Query(query): Query<WatchQuery>,
+    headers: HeaderMap,
 ) -> ApiResult<Response> {
     caller.speaks_for(node)?;
     // A heart that was silent asks from the beginning, and takes the answer for the truth. If this pacemaker were
@@ -109,6 +111,9 @@ async fn assignment(
             let builds = assignment.builds.iter_mut().map(|one| &mut one.subject);
             for subject in instances.chain(builds) {
                 addresses.complete(subject);
+            }
+            if caller.user().is_none() {
+                old_hearts::refuse_shared_directories(&mut assignment, &headers);
             }
             Ok(Some(assignment))
         })?;

@@ -6,8 +6,10 @@ use common::api::NoQuery;
 use common::api::offers::Offer as Offered;
 use common::api::offers::{CHECK, LIST, OfferChecked, OfferView, PUT, REMOVE};
 use common::id::PluginName;
-use common::manifest::service::{self, PROGRAM};
+use common::manifest::service::{self, FILESYSTEM, PROGRAM};
+use common::shared_directory::SharedStorage;
 use http::StatusCode;
+use pacemaker_core::State;
 use pacemaker_core::command::{ChangeOffer, Command};
 
 use crate::http::Api;
@@ -50,10 +52,24 @@ async fn put(api: Arc<Api>, call: Call<PluginName, NoQuery, Offered>) -> ApiResu
         port,
         username,
         password,
+        path,
         connections,
         workspaces,
         is_moved,
     } = call.body;
+    if plugin.as_str() == FILESYSTEM && path.is_none() {
+        return Err(Failure::new(
+            StatusCode::UNPROCESSABLE_ENTITY,
+            "invalid",
+            "The offer has no path.",
+            "Directories need the path at which all nodes mount the shared storage: add `--path /mnt/nfs`.",
+        ));
+    }
+    let cluster = api.replica.read(State::cluster_id);
+    let storage = path.map(|mount_point| SharedStorage {
+        mount_point,
+        cluster,
+    });
     let usual = service::kind(plugin.as_str()).map_or(0, |kind| kind.port);
     let (hostname, port) = match (port, with_port(&hostname)) {
         (Some(port), _) => (hostname, port),
@@ -66,6 +82,7 @@ async fn put(api: Arc<Api>, call: Call<PluginName, NoQuery, Offered>) -> ApiResu
         port,
         username,
         password: api.one_offs.sealer.seal(OFFER, password.reveal()),
+        storage,
         connections,
         workspaces,
     };
@@ -101,6 +118,7 @@ async fn check(api: Arc<Api>, call: Call<PluginName>) -> ApiResult<OfferChecked>
     let offer = find(&api, &call.path)?;
     let server = match offer.plugin.as_str() {
         PROGRAM => format!("the program `{}`", call.path),
+        FILESYSTEM => "The shared storage cannot be used".to_owned(),
         _ => format!("{}:{}", offer.hostname, offer.port),
     };
     let checked = services::check(&call.path, offer, &api.one_offs.means()).await;

@@ -1,5 +1,6 @@
 //! `paasmaker.service.filesystem`: a directory on a node. The heart creates it when an instance needs it, and deletes
-//! it when its assignment says so. This provider only says where processes find it.
+//! it when its assignment says so. This provider only says where processes find it. A directory from an offer is on
+//! shared storage instead (`shared_directory`).
 
 use std::io;
 
@@ -7,7 +8,7 @@ use async_trait::async_trait;
 use common::manifest::service;
 use serde_json::Map;
 
-use super::{Made, Provider, ServiceRequest};
+use super::{Checked, Made, Provider, ServiceRequest, shared_directory};
 
 pub(super) struct Filesystem;
 
@@ -18,17 +19,28 @@ impl Provider for Filesystem {
     }
 
     async fn make(&self, order: ServiceRequest) -> Made {
-        let service = order.service;
+        let service = &order.service;
         let directory = format!("{}/{}", service::DIRECTORIES, service.name);
-        let credentials = Map::from_iter([
+        let mut credentials = Map::from_iter([
             ("protocol".to_owned(), "directory".into()),
             ("directory".to_owned(), directory.into()),
         ]);
+        if order.offer.is_some() {
+            shared_directory::create(&order).await?;
+            credentials.insert("shared".to_owned(), true.into());
+        }
         Ok(credentials)
     }
 
-    /// The node deletes the directory.
-    async fn remove(&self, _: ServiceRequest) -> io::Result<()> {
-        Ok(())
+    async fn remove(&self, order: ServiceRequest) -> io::Result<()> {
+        match order.offer {
+            Some(_) => shared_directory::remove(&order).await,
+            // The node deletes the directory.
+            None => Ok(()),
+        }
+    }
+
+    async fn check(&self, order: ServiceRequest) -> Checked {
+        shared_directory::check(&order).await
     }
 }

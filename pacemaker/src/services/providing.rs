@@ -243,7 +243,7 @@ impl Providing {
                 (Source::Offered(offer), _) => Some(offer),
                 (Source::Free | Source::Gone, _) => None,
             };
-            let is_offered = offer.is_some();
+            let has_secrets = offer.as_ref().is_some_and(|offer| offer.storage.is_none());
             let password = work.rotations.get(&service.name);
             let order = ServiceRequest {
                 owner: work.application,
@@ -260,7 +260,7 @@ impl Providing {
             match work.goal {
                 ServiceGoal::Present => {
                     let mut made = in_time(provider.make(order)).await.map_err(named)?;
-                    if is_offered {
+                    if has_secrets {
                         seal(&mut made, sealer);
                     }
                     credentials.extend([with_provider(service, made)]);

@@ -47,6 +47,7 @@ impl Own<'_> {
             port,
             username: kind.administrator.to_owned(),
             password: self.sealer.seal(OFFER, &self.password()),
+            storage: None,
             connections: None,
             workspaces: BTreeSet::new(),
         })

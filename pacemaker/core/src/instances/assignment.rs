@@ -43,7 +43,8 @@ impl State {
     }
 
     /// The cluster's ID. Empty until it is initialized.
-    pub(crate) fn cluster_id(&self) -> String {
+    #[must_use]
+    pub fn cluster_id(&self) -> String {
         self.cluster()
             .map_or_else(String::new, |(id, _)| id.to_owned())
     }
@@ -82,6 +83,7 @@ impl State {
             exclusive: self.needs_lease(version, spec) && application.serves.is_none(),
             home: version.home(),
             directories: application.directories_of(version),
+            shared_directories: self.shared_directories(application, version),
             limits: spec.limits,
             health: spec.health.clone(),
             stop: spec.stop.clone(),
@@ -122,6 +124,7 @@ impl State {
             timeout: BUILD_TIMEOUT,
             is_release: false,
             directories: Vec::new(),
+            shared_directories: Vec::new(),
             run: None,
         })
     }
@@ -149,6 +152,7 @@ impl State {
             timeout: release.timeout,
             is_release: true,
             directories: application.directories_of(version),
+            shared_directories: self.shared_directories(application, version),
             run: None,
         })
     }

@@ -92,6 +92,7 @@ impl State {
             exclusive: false,
             home: Some(HOME.to_owned()),
             directories: Vec::new(),
+            shared_directories: Vec::new(),
             limits: Limits::default(),
             health: None,
             stop: StopSpec::default(),

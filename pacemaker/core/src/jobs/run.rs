@@ -158,6 +158,7 @@ impl State {
             timeout: LIFE,
             is_release: false,
             directories: application.directories_of(version),
+            shared_directories: self.shared_directories(application, version),
             run: Some(AssignedRun {
                 instance_type: spec.name.clone(),
                 command: command.map(|Sealed(text)| Secret::new(text.clone())),

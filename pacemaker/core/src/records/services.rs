@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::id::{ApplicationId, NodeId, PluginName, ServiceName, VersionNumber, WorkspaceStub};
+use common::shared_directory::SharedStorage;
 use serde::{Deserialize, Serialize};
 
 use crate::records::settings::Sealed;
@@ -20,6 +21,9 @@ pub struct Offer {
     pub username: String,
     /// Its password.
     pub password: Sealed,
+    /// The storage for directories. Such an offer has no server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage: Option<SharedStorage>,
     /// The maximum of simultaneous connections of each application.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connections: Option<u32>,

@@ -300,6 +300,9 @@ impl State {
             Some(service) if service.is_directory() => {
                 refuse("is a directory, which is only on the machine of its application")
             }
+            Some(service) if self.shared_directory(other, service).is_some() => {
+                refuse("is a directory, which only the user of its application may open")
+            }
             Some(service) if service.plugin.as_str() == ATTACHED => {
                 refuse("belongs to another application: attach it from there")
             }

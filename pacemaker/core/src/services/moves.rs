@@ -67,6 +67,7 @@ impl LogCommand for MoveFiles {
         let state = &*change.state;
         let application = state.find_application(self.application)?;
         check_idle(application)?;
+        state.check_not_shared(application, &self.service)?;
         let (owner, service) = state.owner_of_files(application, &self.service)?;
         check_busy(owner)?;
         state.check_not_lost(application, &self.service)?;

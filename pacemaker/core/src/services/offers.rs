@@ -39,11 +39,18 @@ pub struct ChangeOffer {
 
 impl LogCommand for ChangeOffer {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        match self.offer.as_ref().and_then(|offer| offer.storage.as_ref()) {
+            Some(_) => Some(Feature::third("offers of shared storage")),
+            None => Some(Feature::SECOND),
+        }
     }
 
     fn audit(&self, _state: &State) -> Option<AuditNote> {
         Some(AuditNote::cluster(match &self.offer {
+            Some(Offer {
+                storage: Some(storage),
+                ..
+            }) => format!("offered `{}` in {}", self.name, storage.mount_point),
             Some(offer) => format!("offered `{}` on {}", self.name, offer.hostname),
             None => format!("withdrew the offer `{}`", self.name),
         }))
@@ -75,7 +82,7 @@ impl LogCommand for ChangeOffer {
             return Err(reject(RejectionCode::Invalid, why));
         }
         let plugin = offer.plugin.as_str();
-        if service::kind(plugin).is_none() {
+        if service::kind(plugin).is_none() && offer.storage.is_none() {
             let known: Vec<&str> = KINDS.iter().map(|kind| kind.plugin).collect();
             let known = known.join(", ");
             let why = format!(
@@ -90,6 +97,7 @@ impl LogCommand for ChangeOffer {
             );
             return Err(reject(RejectionCode::Busy, why));
         }
+        offer.check_storage(before.filter(|_| !users.is_empty() && !self.is_moved))?;
         let elsewhere = before.filter(|before| {
             (&before.hostname, before.port) != (&offer.hostname, offer.port) && !users.is_empty()
         });
@@ -101,7 +109,7 @@ impl LogCommand for ChangeOffer {
             );
             return Err(reject(RejectionCode::Busy, why));
         }
-        if plugin != PROGRAM {
+        if plugin != PROGRAM && offer.storage.is_none() {
             check_text("a hostname", &offer.hostname)?;
             check_text("a username", &offer.username)?;
         }
@@ -279,6 +287,10 @@ impl State {
                 plugin: offer.plugin.clone(),
                 hostname: offer.hostname.clone(),
                 port: offer.port,
+                path: offer
+                    .storage
+                    .as_ref()
+                    .map(|storage| storage.mount_point.clone()),
                 workspaces: offer.workspaces.clone(),
                 services: u64::try_from(services).unwrap_or(u64::MAX),
             }

@@ -25,6 +25,7 @@ mod releases;
 mod runs;
 mod services;
 mod settings;
+mod shared_directories;
 mod switchovers;
 mod workers;
 

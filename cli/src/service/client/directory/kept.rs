@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 
 use common::assignment::REPLACED_FILES;
 use common::manifest::service::ALL_DIRECTORIES;
+use common::shared_directory::{CLIENT_FOLDERS, LIVE_FILES};
 use host::remove_if_present;
 use rustix::fs::{FlockOperation, flock, syncfs};
 
@@ -52,7 +53,13 @@ impl KeptFiles {
         let replaced = live.with_file_name(REPLACED_FILES);
         let replaced = replaced.join(live.file_name().unwrap_or_default());
         fs::create_dir_all(&replaced)?;
-        let lock = File::open(&replaced)?;
+        let lock = if live.starts_with(CLIENT_FOLDERS) {
+            // NFS only shares locks between machines for files that are open for writing.
+            let path = replaced.with_extension("lock");
+            File::options().create(true).append(true).open(path)?
+        } else {
+            File::open(&replaced)?
+        };
         // A process whose agent was lost may take a moment to end.
         flock(&lock, FlockOperation::LockExclusive)?;
         Ok(Self {
@@ -241,7 +248,9 @@ fn on_common_mount(path: &Path) -> io::Result<PathBuf> {
     let identity = |path: &Path| fs::metadata(path).map(|found| (found.dev(), found.ino()));
     let wanted = identity(path)?;
     let all = fs::read_dir(ALL_DIRECTORIES).into_iter().flatten();
-    let mut all = all.filter_map(|entry| Some(entry.ok()?.path()));
+    let shared = Path::new(CLIENT_FOLDERS).join(path.file_name().unwrap_or_default());
+    let all = all.filter_map(|entry| Some(entry.ok()?.path()));
+    let mut all = all.chain([shared.join(LIVE_FILES)]);
     let same = all.find(|one| identity(one).is_ok_and(|found| found == wanted));
     Ok(same.unwrap_or_else(|| path.to_owned()))
 }

@@ -146,6 +146,7 @@ fn offer_to(workspaces: &[&str]) -> Command {
             port: 5432,
             username: "postgres".to_owned(),
             password: Sealed("00".to_owned()),
+            storage: None,
             connections: None,
             workspaces: workspaces.collect::<BTreeSet<_>>(),
         }),

@@ -1,0 +1,124 @@
+//! Creates and deletes the folders of directories on shared storage (`common::shared_directory`).
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+
+use common::assignment::REPLACED_FILES;
+use common::shared_directory::{SharedDirectory, SharedStorage};
+use host::{check_mounted, create_private_directory, remove_if_present};
+use rustix::process::geteuid;
+use tokio::sync::Semaphore;
+
+use super::{Checked, ServiceRequest};
+
+/// Limits the threads that wait for storage that hangs: a thread outlives its request, which is then repeated.
+static ACCESSES: Semaphore = Semaphore::const_new(4);
+/// Deleting many files takes longer than a request may. Its repetition waits here until the first thread is done.
+static REMOVALS: Semaphore = Semaphore::const_new(1);
+
+/// Creates the folder of a new service.
+pub(super) async fn create(request: &ServiceRequest) -> io::Result<()> {
+    // If a folder has disappeared, the wrong storage is mounted, and an empty folder would hide that.
+    if !request.told.is_empty() {
+        return Ok(());
+    }
+    let storage = storage(request)?.clone();
+    let directory = directory(request)?.ok_or_else(|| {
+        let why = "its name becomes that of a folder, so it cannot be `.` or `..`";
+        io::Error::new(io::ErrorKind::InvalidInput, why)
+    })?;
+    blocking(&ACCESSES, move || {
+        open(&storage)?;
+        create_private_directory(&directory.folder.join(REPLACED_FILES))?;
+        create_private_directory(&directory.files())?;
+        // The client of the service passes through it as the application's user.
+        fs::set_permissions(&directory.folder, Permissions::from_mode(0o755))
+    })
+    .await
+}
+
+/// Deletes the folder of a service, and that of its application with the last one.
+pub(super) async fn remove(request: &ServiceRequest) -> io::Result<()> {
+    let storage = storage(request)?.clone();
+    let Some(SharedDirectory { folder, .. }) = directory(request)? else {
+        return Ok(());
+    };
+    blocking(&REMOVALS, move || {
+        // Otherwise, the folder would only seem to be gone.
+        check_mounted_here(&storage)?;
+        remove_if_present(&folder)?;
+        match folder.parent().map_or(Ok(()), fs::remove_dir) {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::NotFound
+                ) =>
+            {
+                Ok(())
+            }
+            removed => removed,
+        }
+    })
+    .await
+}
+
+/// Checks that this pacemaker could create folders.
+pub(super) async fn check(request: &ServiceRequest) -> Checked {
+    let storage = storage(request)?.clone();
+    let result = format!("{} is mounted", storage.mount_point);
+    blocking(&ACCESSES, move || open(&storage)).await?;
+    Ok(result)
+}
+
+/// Creates the cluster's folder, but never in a bare mount point.
+fn open(storage: &SharedStorage) -> io::Result<()> {
+    check_mounted_here(storage)?;
+    let folder = storage.cluster_folder();
+    let refused = |kind: io::ErrorKind, why: String| {
+        let next = "the storage must be writable for the agent's user (NFS: export it with `no_root_squash`)";
+        io::Error::new(kind, format!("{why}: {next}"))
+    };
+    create_private_directory(&folder).map_err(|error| {
+        refused(
+            error.kind(),
+            format!("could not create {}: {error}", folder.display()),
+        )
+    })?;
+    let owner = fs::metadata(&folder)?.uid();
+    if owner != geteuid().as_raw() {
+        let why = format!("{} belongs to user {owner}", folder.display());
+        return Err(refused(io::ErrorKind::PermissionDenied, why));
+    }
+    Ok(())
+}
+
+fn check_mounted_here(storage: &SharedStorage) -> io::Result<()> {
+    check_mounted(storage.mount_point.as_ref()).map_err(|error| {
+        let why = format!(
+            "{error}: mount the shared storage there on every node with a pacemaker or a heart"
+        );
+        io::Error::new(error.kind(), why)
+    })
+}
+
+fn storage(request: &ServiceRequest) -> io::Result<&SharedStorage> {
+    let storage = request.offer()?.storage.as_ref();
+    storage.ok_or_else(|| io::Error::other("the offer has no path"))
+}
+
+fn directory(request: &ServiceRequest) -> io::Result<Option<SharedDirectory>> {
+    Ok(storage(request)?.directory((request.owner, &request.name), &request.service.name))
+}
+
+async fn blocking(
+    permits: &'static Semaphore,
+    work: impl FnOnce() -> io::Result<()> + Send + 'static,
+) -> io::Result<()> {
+    let permit = permits.acquire().await.map_err(io::Error::other)?;
+    let thread = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        work()
+    });
+    thread.await.map_err(io::Error::other)?
+}
