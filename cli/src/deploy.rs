@@ -10,6 +10,7 @@ use common::api::DeployRequest;
 use common::id::{ApplicationName, JobId, VersionNumber};
 use common::manifest::Notice;
 use common::origin::Origin;
+use common::project::without_keep;
 use common::revision::Revision;
 use serde::Serialize;
 
@@ -18,6 +19,7 @@ use crate::connection::Connection;
 use crate::domain::tell_unanswered;
 use crate::error::{CommandError, code};
 use crate::follow::follow;
+use crate::keep::{tell_suggestions, tell_unkept};
 use crate::manifest::{self, Manifest};
 use crate::origin::Project;
 use crate::output::Output;
@@ -220,18 +222,7 @@ async fn deploy_checked(
         arguments.directory.display(),
         connection.workspace
     );
-    if !manifest.reasons.is_empty() {
-        let line = "no manifest.yml, so the settings come from the project's own files (`pm init` writes them to a manifest):";
-        connection.progress.line(line);
-    }
-    for reason in &manifest.reasons {
-        connection.progress.line(&format!("  {reason}"));
-    }
-    for notice in &manifest.checked.notices {
-        connection
-            .progress
-            .line(&manifest::notice_line(&manifest.path, notice));
-    }
+    tell_conclusions(connection, &manifest);
 
     // Without a manifest, the application has the name of its directory, which another project may share.
     let has_manifest = manifest.reasons.is_empty();
@@ -242,9 +233,15 @@ async fn deploy_checked(
     let origin = project.origin();
     let origin = origin.filter(|origin| !has_manifest || !matches!(origin, Origin::Path { .. }));
     let package = Package::of(connection, &arguments.directory, &manifest, &doing).await?;
+    let (text, suggested_keep) = if has_manifest {
+        (manifest.text, Vec::new())
+    } else {
+        (without_keep(&manifest.text), manifest.checked.spec.keep)
+    };
     let request = DeployRequest {
         workspace: connection.workspace.clone(),
-        manifest: manifest.text,
+        manifest: text,
+        suggested_keep,
         source: package.reference.digest.clone(),
         promote: !arguments.no_promote,
         revision: revision::of(&arguments.directory),
@@ -257,7 +254,10 @@ async fn deploy_checked(
         application: &application,
         doing: &doing,
     };
+    // It does not exist before its first deployment.
+    let before = connection.application(&application).await.ok();
     let started = start.ask(&request).await?;
+    tell_suggestions(connection, &started.notices);
     connection.progress.line(&format!(
         "deploying version {} of `{application}` (job {})",
         started.version, started.job
@@ -279,9 +279,26 @@ async fn deploy_checked(
         if !arguments.no_promote {
             tell_changes(connection, &deployed.application).await;
             tell_unanswered(connection, &deployed.application).await;
+            tell_unkept(connection, &deployed.application, before.as_ref()).await;
         }
     }
     Ok(deployed)
+}
+
+/// Prints what was concluded from the project's files, and the notices about the manifest.
+fn tell_conclusions(connection: &Connection, manifest: &Manifest) {
+    if !manifest.reasons.is_empty() {
+        let line = "no manifest.yml, so the settings come from the project's own files (`pm init` writes them to a manifest):";
+        connection.progress.line(line);
+    }
+    for reason in &manifest.reasons {
+        connection.progress.line(&format!("  {reason}"));
+    }
+    for notice in &manifest.checked.notices {
+        connection
+            .progress
+            .line(&manifest::notice_line(&manifest.path, notice));
+    }
 }
 
 fn human(deployed: &Deployed) -> String {

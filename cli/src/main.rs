@@ -26,6 +26,7 @@ mod follow;
 mod git;
 mod init;
 mod job;
+mod keep;
 mod last_output;
 mod login;
 mod logs;

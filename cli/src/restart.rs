@@ -7,6 +7,7 @@ use common::id::ApplicationName;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandError;
 use crate::job::finish;
+use crate::keep::tell_unkept;
 use crate::turn::in_turn;
 
 /// Arguments of `pm restart`.
@@ -36,5 +37,9 @@ pub(crate) async fn run(
     };
     let asked = in_turn(connection, name, !detach, ask).await?;
     let started = asked.map_err(connection.failed(doing.clone()))?;
-    finish(connection, &started, &doing, detach).await
+    finish(connection, &started, &doing, detach).await?;
+    if !detach {
+        tell_unkept(connection, name, Some(&application)).await;
+    }
+    Ok(())
 }

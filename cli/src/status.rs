@@ -10,6 +10,7 @@ use host::printable;
 
 use crate::connection::Connection;
 use crate::error::CommandError;
+use crate::keep::unkept_files;
 use crate::last_output;
 use crate::output::{ago, table, word};
 use crate::suggestion::{typed, typed_application, typed_in};
@@ -159,7 +160,7 @@ fn killed_processes(view: &ApplicationView) -> String {
     let types = versions.flat_map(|version| &version.instance_types);
     let instances = types.flat_map(|instance_type| &instance_type.instances);
     let lines = instances.filter_map(|instance| {
-        let killed = instance.usage.map(|usage| usage.killed)?;
+        let killed = instance.usage.as_ref()?.killed;
         (killed > 0).then(|| {
             format!(
                 "instance {}: {killed} of its processes used more memory than its limit and were killed\n",
@@ -254,6 +255,9 @@ fn detail(view: &ApplicationView, last_words: &[String]) -> String {
     for url in &view.urls {
         text.push_str(&format!("url          {url}\n"));
     }
+    for path in &view.keep {
+        text.push_str(&format!("keeps        {path}\n"));
+    }
     let rows: Vec<Vec<String>> = view.versions.iter().flat_map(instance_rows).collect();
     text.push('\n');
     if rows.is_empty() {
@@ -271,6 +275,7 @@ fn detail(view: &ApplicationView, last_words: &[String]) -> String {
     text.push_str(&unreachable_instances(view));
     text.push_str(&unready_instances(view));
     text.push_str(&killed_processes(view));
+    text.push_str(&unkept_files(view));
     for line in last_words {
         text.push_str(&printable(line));
         text.push('\n');
@@ -387,6 +392,7 @@ mod tests {
             }],
             gone: Vec::new(),
             origins: Vec::new(),
+            keep: Vec::new(),
         };
 
         let text = detail(&view, &[]);

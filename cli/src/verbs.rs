@@ -15,7 +15,7 @@ use crate::error::CommandError;
 use crate::output::Output;
 use crate::{
     access, agent, audit, cert, cluster, completions, console, cron, delete, deploy, dev, domain,
-    env, git, init, job, login, logs, man_pages, node, offer, promote, release, repository,
+    env, git, init, job, keep, login, logs, man_pages, node, offer, promote, release, repository,
     restart, rollback, route, run, runtime, scale, service, status, token, top, user, validate,
     version, why, workspace,
 };
@@ -88,6 +88,10 @@ pub(crate) enum Verb {
     Rollback(rollback::RollbackArguments),
     /// Replace the processes of the current version, without losing a request.
     Restart(restart::RestartArguments),
+    /// Make directories and files of an application persist across versions.
+    ///
+    /// What the running instance has written there is carried over.
+    Keep(keep::KeepArguments),
     /// Set up deployment with `git push`.
     #[command(subcommand)]
     Git(git::GitVerb),
@@ -177,6 +181,7 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> Result<(), CommandEr
         Verb::Version(verb) => connected(global, &verb, version::run),
         Verb::Rollback(verb) => connected(global, &verb, rollback::run),
         Verb::Restart(verb) => connected(global, &verb, restart::run),
+        Verb::Keep(verb) => connected(global, &verb, keep::run),
         Verb::Git(verb) => wait(git::run(&verb, global)),
         Verb::Service(service::ServiceVerb::Client(verb)) => service::run_client(&verb),
         Verb::Service(verb) => connected(global, &verb, service::run),

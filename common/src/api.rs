@@ -16,6 +16,7 @@ pub mod git;
 pub mod imports;
 pub mod instances;
 pub mod jobs;
+pub mod keep;
 pub mod nodes;
 pub mod offers;
 pub mod packages;

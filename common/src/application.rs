@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::id::{ApplicationName, HostPattern, InstanceTypeName, PluginName, ServiceName};
+use crate::keep::KeptPath;
 use crate::manifest::service;
 use crate::secret::Hidden;
 use crate::time::Span;
@@ -29,6 +30,9 @@ pub struct VersionSpec {
     /// The directory in which processes see the package; [`HOME`] by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home: Option<String>,
+    /// The paths of the package that persist across versions. None is below another.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keep: Vec<KeptPath>,
     /// How to build the package from the source. Without this, the source is the package.
     #[serde(default)]
     pub prepare: Option<PrepareSpec>,

@@ -13,6 +13,7 @@ use crate::id::{
     ServiceName, VersionId, VersionNumber, WorkspaceStub,
 };
 use crate::instance::{Failure, InstanceGoal, InstanceState};
+use crate::keep::{AssignedKeep, UnkeptFiles};
 use crate::protocol::ProtocolVersion;
 use crate::secret::{Hidden, Secret};
 use crate::shared_directory::SharedDirectory;
@@ -115,6 +116,9 @@ pub struct AssignedInstance {
     /// Its directories on shared storage.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shared_directories: Vec<SharedDirectory>,
+    /// The paths of its package that persist across versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep: Option<AssignedKeep>,
     /// The resources that it may use.
     #[serde(default, skip_serializing_if = "Limits::are_none")]
     pub limits: Limits,
@@ -271,6 +275,9 @@ pub struct AssignedBuild {
     /// The directories on shared storage, as for an instance.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shared_directories: Vec<SharedDirectory>,
+    /// The paths of its package that persist across versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep: Option<AssignedKeep>,
     /// A one-off command, which runs after the scripts and does not create a package either.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<AssignedRun>,
@@ -364,7 +371,7 @@ pub struct InstanceReport {
 }
 
 /// The resources that an instance uses.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Usage {
     /// Memory that the kernel cannot reclaim, in bytes.
     pub memory: u64,
@@ -375,6 +382,9 @@ pub struct Usage {
     /// How many processes of this run were killed for exceeding the memory limit.
     #[serde(default)]
     pub killed: u64,
+    /// Where it has written files that do not persist, the largest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unkept: Vec<UnkeptFiles>,
 }
 
 /// How a node isolates applications.

@@ -26,6 +26,7 @@ pub mod id;
 pub mod instance;
 pub mod job;
 pub mod join_token;
+pub mod keep;
 pub mod launch;
 pub mod manifest;
 pub mod metrics;

@@ -19,6 +19,7 @@ mod fly;
 mod go;
 mod ini;
 mod java;
+mod keep;
 mod node;
 mod php;
 mod procfile;
@@ -34,6 +35,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use draft::Draft;
+
+pub use write::without_keep;
 
 /// Files that indicate a language which can only be built with a manifest.
 const UNBUILT: [(&str, &str); 5] = [
@@ -129,6 +132,7 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<Taken, Unknown> {
     let mut draft = Draft::new(name);
     let is_complete = if procfile::add(source, &mut draft) {
         tell_others(source, &mut draft, procfile::FILE);
+        keep::add(source, &mut draft);
         false
     } else if let Some(file) = dotcloud::add(source, &mut draft)? {
         tell_others(source, &mut draft, file);
@@ -140,6 +144,7 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<Taken, Unknown> {
         let is_built = docker::add(source, &mut draft);
         compose::add(source, &mut draft);
         fly::add(source, &mut draft);
+        keep::add(source, &mut draft);
         is_built
     };
     let is_known = is_complete || LANGUAGES.iter().any(|add| add(source, &mut draft));

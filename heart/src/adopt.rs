@@ -100,10 +100,11 @@ fn adopt_instance(
     let directory = directories.instance(id);
     if entry.boot_id != boot_id {
         // No process survives a reboot, and its records may be incomplete on disk.
-        for path in [directory.startup(), directory.run()] {
+        for path in directory.runs() {
             remove_or_leave(&path);
         }
     }
+    end_run(&directory.keep_run(), id);
     end_run(&directory.startup(), id);
     let found = find_run(&directory.run(), id).unwrap_or_else(|error| {
         // An instance with unreadable records must not prevent the adoption of others.
@@ -229,7 +230,8 @@ fn remove_strays(
         }
         let directory = WorkDirectory::at(path.clone());
         if let Some(id) = id
-            && ![directory.startup(), directory.run()]
+            && !directory
+                .runs()
                 .map(|run| end_run(&run, id))
                 .iter()
                 .all(|has_ended| *has_ended)

@@ -27,10 +27,11 @@ use crate::directories::WorkDirectory;
 use crate::environment::{self, Places};
 use crate::execute::{Executor, Shared};
 use crate::failure::{failure, failure_of};
+use crate::keep::Keeping;
 use crate::local::Event;
 use crate::removal::discard;
 use crate::runtime::{self, Chosen};
-use crate::sandbox::{Data, SandboxInputs};
+use crate::sandbox::{Data, KeptMounts, Sandbox, SandboxInputs};
 use crate::script::Scripts;
 use crate::shared_directories;
 use crate::shim::{LogLimits, Secrets};
@@ -192,6 +193,29 @@ impl Shared {
         }
     }
 
+    /// Prepares the kept paths of release commands or a one-off command, if there are any.
+    async fn kept_mounts(
+        &self,
+        assigned: &AssignedBuild,
+        directory: &WorkDirectory,
+        cancelled: &CancellationToken,
+    ) -> Result<Option<KeptMounts>, Failure> {
+        let Some(keep) = &assigned.keep else {
+            return Ok(None);
+        };
+        let keeping = Keeping {
+            heart: self,
+            keep,
+            subject: &assigned.subject,
+            home: self.planner.home(assigned.home.as_deref()),
+            directory,
+            instance: NO_INSTANCE,
+            run: format!("build.{}", assigned.job),
+            cancelled,
+        };
+        keeping.prepare().await.map(Some)
+    }
+
     /// Returns the length of the job's log.
     async fn run_commands(
         &self,
@@ -239,6 +263,7 @@ impl Shared {
                 mounts: data.mounts().chain(others).collect(),
             })
         });
+        let kept = self.kept_mounts(assigned, directory, cancelled).await?;
         let secrets = Secrets::part(&mut environment, &assigned.secrets);
         let (commands, arguments) = with_run(assigned)?;
         let scripts = Scripts {
@@ -258,7 +283,7 @@ impl Shared {
                 (None, false) => FailureCode::PrepareFailed,
             },
             lease: None,
-            sandbox: sandbox.transpose()?,
+            sandbox: sandbox.transpose()?.map(|one| Sandbox { kept, ..one }),
         };
         let outcome = self.show(assigned, directory, &scripts, cancelled).await;
         if let Some(cache) = cache

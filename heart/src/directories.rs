@@ -4,7 +4,7 @@
 //! <data>/journal.redb, assignment.json, assignment.new.json, secrets.key, lease, lock
 //! <data>/packages/<digest>/{tree,about.json}   <data>/packages/partial/…
 //! <data>/trees/<version>-<digest>-<user>
-//! <data>/instances/<id>/{tree,layer,run,startup,log,tmp,bin}, or `code` in place of `tree` and `layer`
+//! <data>/instances/<id>/{tree,layer,run,startup,keep,keep.json,log,tmp,bin}, or `code` in place of `tree` and `layer`
 //! <data>/data/<application>/{<service>,@replaced/<service>/…}
 //! <data>/releases/<job>
 //! <data>/house, house.json, trial
@@ -153,7 +153,7 @@ pub fn run_directories(data_dir: &Path) -> Vec<PathBuf> {
         .filter_map(|parent| std::fs::read_dir(parent).ok())
         .flat_map(|entries| entries.filter_map(Result::ok))
         .map(|entry| WorkDirectory::at(entry.path()))
-        .flat_map(|directory| [directory.run(), directory.startup()])
+        .flat_map(|directory| directory.runs())
         .filter(|run| run.is_dir())
         .collect();
     found.sort();
@@ -185,8 +185,9 @@ impl WorkDirectory {
     }
 
     /// Everything that may contain the package or the instance's own files.
-    pub(crate) fn files(&self) -> [PathBuf; 6] {
+    pub(crate) fn files(&self) -> [PathBuf; 7] {
         [
+            self.keep_record(),
             self.code(),
             self.partial_code(),
             self.layer(),
@@ -216,6 +217,11 @@ impl WorkDirectory {
         self.root.join("code.partial")
     }
 
+    /// All its run directories.
+    pub(crate) fn runs(&self) -> [PathBuf; 3] {
+        [self.keep_run(), self.startup(), self.run()]
+    }
+
     /// The run directory of the process.
     pub(crate) fn run(&self) -> PathBuf {
         self.root.join("run")
@@ -224,6 +230,26 @@ impl WorkDirectory {
     /// The run directory of the startup commands.
     pub(crate) fn startup(&self) -> PathBuf {
         self.root.join("startup")
+    }
+
+    /// The run directory of the script that prepares kept paths.
+    pub(crate) fn keep_run(&self) -> PathBuf {
+        self.root.join("keep")
+    }
+
+    /// The record of its kept paths.
+    pub(crate) fn keep_record(&self) -> PathBuf {
+        self.root.join("keep.json")
+    }
+
+    /// The directory with the files that it has written in its package.
+    pub(crate) fn written(&self) -> PathBuf {
+        let code = self.code();
+        if code.is_dir() {
+            code
+        } else {
+            self.layer().join(crate::sandbox::LAYER_FILES)
+        }
     }
 
     pub(crate) fn log(&self) -> PathBuf {

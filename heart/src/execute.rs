@@ -30,6 +30,7 @@ use crate::config::Config;
 use crate::crash_point::Crash;
 use crate::directories::Directories;
 use crate::fetch::Packages;
+use crate::keep::KeepLocks;
 use crate::local::Event;
 use crate::metrics::Metrics;
 use crate::runs::Runs;
@@ -74,6 +75,7 @@ pub(crate) struct Shared {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) shutdown: CancellationToken,
     pub(crate) attended: AttendedCommands,
+    pub(crate) keep_locks: KeepLocks,
     events: mpsc::Sender<Event>,
     tasks: TaskTracker,
     /// The instances whose processes are being killed.
@@ -121,6 +123,7 @@ impl Executor {
             metrics,
             shutdown,
             attended: AttendedCommands::default(),
+            keep_locks: KeepLocks::default(),
             events,
             tasks: TaskTracker::new(),
             kills: Mutex::default(),

@@ -48,6 +48,7 @@ mod fetch;
 mod follow;
 mod health;
 mod http;
+mod keep;
 mod keep_lease;
 mod kept_assignment;
 mod kept_logs;

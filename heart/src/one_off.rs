@@ -86,8 +86,12 @@ pub(crate) fn begin(
             code: None,
             message: Some(failure.message),
         });
-        let directory = task.directories.instance(id).root().to_owned();
-        let removed = tokio::task::spawn_blocking(move || remove_if_present(&directory)).await;
+        let directory = task.directories.instance(id);
+        let remove = move || {
+            crate::keep::save_replaced(&directory)?;
+            remove_if_present(directory.root())
+        };
+        let removed = tokio::task::spawn_blocking(remove).await;
         if !matches!(removed, Ok(Ok(()))) {
             tracing::warn!(%id, "could not remove the files of a one-off command: the next start of the agent removes them");
         }

@@ -57,6 +57,8 @@ impl Reporter {
             tokio::select! {
                 () = self.talking.shutdown.cancelled() => return,
                 _ = beat.tick() => {}
+                // Where an instance has written, which `pm deploy` shows at its end.
+                Ok(()) = self.usages.changed(), if is_heard => {}
                 // If no pacemaker responds, changes wait for the next interval.
                 changed = self.snapshot.changed(), if is_heard => if changed.is_err() {
                     return;
@@ -64,13 +66,13 @@ impl Reporter {
             }
             sequence += 1;
             let mut snapshot = self.snapshot.borrow_and_update().clone();
-            let usages = Arc::clone(&self.usages.borrow());
+            let usages = Arc::clone(&self.usages.borrow_and_update());
             for instance in snapshot
                 .instances
                 .iter_mut()
                 .filter(|one| one.pid.is_some())
             {
-                instance.usage = usages.get(&instance.id).copied();
+                instance.usage = usages.get(&instance.id).cloned();
             }
             let has_process = snapshot.instances.iter().any(|one| one.pid.is_some());
             if has_process {

@@ -67,6 +67,7 @@ pub(crate) fn instance(id: u64) -> AssignedInstance {
         home: None,
         directories: Vec::new(),
         shared_directories: Vec::new(),
+        keep: None,
         limits: Limits::default(),
         health: None,
         stop: StopSpec::default(),
@@ -106,6 +107,7 @@ pub(crate) fn build(job: u64) -> AssignedBuild {
         run: None,
         directories: Vec::new(),
         shared_directories: Vec::new(),
+        keep: None,
         timeout: Span::seconds(60),
     }
 }

@@ -1,7 +1,7 @@
 //! The sandbox of an instance: what the processes of an application see of the machine.
 //!
 //! ```text
-//! /app             the package, with a writable layer of the instance above it
+//! /app             the package, with a writable layer of the instance above it, and its kept directories
 //! /tmp, /var/tmp   the instance's own
 //! /data/NAME       directories that outlive versions
 //! /usr, /etc, …    the node's system, read-only
@@ -16,6 +16,7 @@ mod beside;
 mod build;
 mod data;
 mod group;
+mod kept;
 mod owner;
 mod planner;
 mod quota;
@@ -39,11 +40,13 @@ use crate::shim::ProcessIdentity;
 
 pub(crate) use data::Data;
 pub use group::{Group, Refused};
+pub use kept::KeptMounts;
+pub(crate) use kept::open_below;
 pub(crate) use owner::own_all;
 pub use planner::sample;
 pub(crate) use planner::{SandboxInputs, SandboxPlanner, Survey};
-pub use usage::size;
-pub(crate) use usage::{Usages, Watched, in_words};
+pub(crate) use usage::{Usages, Watched};
+pub use usage::{in_words, size};
 
 /// The directory of `pm` itself and of the runtime's commands.
 const PLATFORM: &str = "/run/paasmaker";
@@ -78,6 +81,9 @@ pub struct Sandbox {
     /// Other files of the node, in the order in which they are mounted.
     #[serde(rename = "let_in")]
     pub mounts: Vec<Mount>,
+    /// The directories of the package that persist across versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept: Option<KeptMounts>,
     /// Paths below these mounts that the sandbox hides.
     pub hidden: Vec<PathBuf>,
     /// The limits on what the processes use.

@@ -23,6 +23,7 @@ mod hostnames;
 mod imports;
 mod jobs;
 mod join;
+mod keep;
 mod listen;
 mod nodes;
 mod offers;

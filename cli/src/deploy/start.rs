@@ -24,15 +24,14 @@ impl Start<'_> {
     /// Trying this before the upload saves a request: after a mistake elsewhere, the package is usually known.
     pub(super) async fn ask(&self, request: &DeployRequest) -> Result<JobStarted, CommandError> {
         let answer = self.ask_once(request).await?;
-        let is_new = request.origin.is_some() || request.revision.is_some();
+        let is_third = request.origin.is_some() || !request.suggested_keep.is_empty();
+        let is_new = is_third || request.revision.is_some();
         if is_new && answer.as_ref().is_err_and(is_unknown_key) {
             let older = DeployRequest {
                 origin: None,
+                suggested_keep: Vec::new(),
                 // The second release already supports revisions.
-                revision: request
-                    .revision
-                    .clone()
-                    .filter(|_| request.origin.is_some()),
+                revision: request.revision.clone().filter(|_| is_third),
                 ..request.clone()
             };
             return Box::pin(self.ask(&older)).await;

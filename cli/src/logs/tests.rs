@@ -70,6 +70,7 @@ fn application(current: Option<u64>, versions: Vec<VersionView>) -> ApplicationV
         failing_backups: Vec::new(),
         gone: Vec::new(),
         origins: Vec::new(),
+        keep: Vec::new(),
     }
 }
 

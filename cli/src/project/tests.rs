@@ -42,7 +42,7 @@ const EXPECTED: [(&str, &[&str]); 40] = [
             "date +%%F >> ~/data/log",
             "@reboot` is not a schedule here",
             "`MAILTO=\"user@example.com\"` is not carried over",
-            "written to ~/data is lost",
+            "keep: [\"data\"]",
         ],
     ),
     ("dotcloud-duplicate-service", &["`www` appears twice"]),

@@ -16,6 +16,7 @@ use crate::id::{
     PluginName, ServiceName, VersionId, VersionNumber, WorkspaceStub,
 };
 use crate::instance::{Failure, GoneInstance, InstanceGoal, InstanceState};
+use crate::keep::KeptPath;
 use crate::manifest::service::FILESYSTEM;
 use crate::origin::Origin;
 use crate::revision::Revision;
@@ -171,6 +172,10 @@ pub struct DeployRequest {
     /// Where the source comes from. Pacemakers of the first two releases refuse this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Origin>,
+    /// Paths to keep unless the application has a database, for a manifest that `pm` concluded from the project.
+    /// Pacemakers of the first two releases refuse this field.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub suggested_keep: Vec<KeptPath>,
 }
 
 /// A request to deploy the current version to another workspace.
@@ -237,6 +242,9 @@ pub struct ApplicationView {
     /// The sources that versions were deployed from, newest last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub origins: Vec<Origin>,
+    /// The paths that the current version keeps; without one, those that `pm keep` added for the first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keep: Vec<KeptPath>,
 }
 
 /// A service of an application.

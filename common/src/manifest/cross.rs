@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as Slot;
 
+use crate::application::HOME;
+use crate::keep::KeptPath;
 use crate::launch::shell::{Effect, ForShell, meant_for_a_shell};
 use crate::launch::{self, LaunchError};
 
@@ -34,6 +36,9 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
     if let Some(runtime) = prepare.and_then(|prepare| prepare.get("runtime")) {
         let path = Path::root().key("application").key("prepare");
         note_ended(runtime, &path.key("runtime"), faults);
+    }
+    if let Some(application) = root.get("application") {
+        check_keep(application, faults);
     }
     let instances = root.get("instances").map(Node::items).unwrap_or_default();
     let services = root.get("services").map(Node::items).unwrap_or_default();
@@ -73,6 +78,24 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
         let path = Path::root().key("services").index(index).key("name");
         service_names.claim(service.get("name"), &path, str::to_owned, faults);
         check_directory(service, &path, faults);
+    }
+}
+
+/// Kept paths must be below the application's directory.
+fn check_keep(application: &Node, faults: &mut Faults) {
+    let home = application.get("home").and_then(Node::text).unwrap_or(HOME);
+    let paths = application.get("keep").map(Node::items).unwrap_or_default();
+    for (index, node) in paths.iter().enumerate() {
+        if let Some(text) = node.text()
+            && let Err(error) = KeptPath::parse(text, home)
+        {
+            let path = Path::root().key("application").key("keep").index(index);
+            faults.push(
+                node.place,
+                &path,
+                format!("found {}: {error}", excerpt(text)),
+            );
+        }
     }
 }
 

@@ -80,6 +80,11 @@ static APPLICATION: Table = Table {
             "The directory in which processes see the package; /app by default.",
             Shape::Text(&rule::HOME),
         ),
+        Key::optional(
+            "keep",
+            "Directories and files of the package that persist across versions, such as data or db.sqlite3.",
+            Shape::List(&KEEP),
+        ),
         Key::optional("tags", "Free-form.", Shape::Free)
             .without_effect("application tags are checked, but not used"),
         Key::optional(
@@ -98,6 +103,12 @@ static APPLICATION: Table = Table {
             Shape::Map(&RELEASE),
         ),
     ],
+};
+
+static KEEP: List = List {
+    of: Shape::Text(&rule::KEPT_PATH),
+    least: 0,
+    most: crate::keep::PATHS_MAX,
 };
 
 static PREPARE: Table = Table {

@@ -12,12 +12,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use crate::application::{
-    HealthSpec, HttpsSpec, InstanceTypeSpec, Limits, PlacementSpec, PrepareSpec, ReleaseSpec,
+    HOME, HealthSpec, HttpsSpec, InstanceTypeSpec, Limits, PlacementSpec, PrepareSpec, ReleaseSpec,
     ServiceSpec, ShellScript, StopSignal, StopSpec, TimeoutsSpec, VersionSpec,
 };
 use crate::id::{
     ApplicationName, HostPattern, InstanceTypeName, NameError, PluginName, ServiceName,
 };
+use crate::keep::KeptPath;
 use crate::secret::Hidden;
 use crate::time::Span;
 
@@ -49,9 +50,10 @@ pub(super) fn read(root: &Node) -> Read<VersionSpec> {
     let services = services.collect::<Read<Vec<_>>>()?;
     let directory = services.iter().find(|service| service.is_directory());
     let directory = directory.map(|service| service.name.as_str());
-    Ok(VersionSpec {
+    let mut spec = VersionSpec {
         application: name(need(application, "name")?, ApplicationName::parse)?,
         home: application.get("home").map(home).transpose()?,
+        keep: Vec::new(),
         prepare: prepare(application, &env)?,
         release: application
             .get("release")
@@ -61,6 +63,28 @@ pub(super) fn read(root: &Node) -> Read<VersionSpec> {
             .map(|instance| instance_type(instance, &env, directory))
             .collect::<Read<_>>()?,
         services,
+    };
+    if let Some(paths) = application.get("keep") {
+        keep(paths, &mut spec)?;
+    }
+    for (instance_type, node) in spec.instance_types.iter_mut().zip(items(root, "instances")) {
+        if node.get("exclusive").is_some() {
+            instance_type.exclusive = boolean(node, "exclusive")?;
+        }
+    }
+    Ok(spec)
+}
+
+/// Adds the kept paths, and the service that stores them.
+fn keep(list: &Node, spec: &mut VersionSpec) -> Read<()> {
+    let home = spec.home.as_deref().unwrap_or(HOME);
+    let paths = list.items().iter();
+    let paths = paths.map(|node| KeptPath::parse(node.text().unwrap_or_default(), home));
+    let paths: Result<Vec<KeptPath>, _> = paths.collect();
+    let kept = paths.and_then(|paths| spec.keep_also(&paths));
+    kept.map_err(|_| UnreadableValue {
+        place: list.place,
+        expected: "no `keep` together with a service `kept` that is not a directory, or with a `filesystemlinker` for a directory above or below a kept path",
     })
 }
 
@@ -129,10 +153,7 @@ fn instance_type(
         hostnames: hostnames(node)?,
         standalone,
         // By default, two versions must not write the same files at the same time.
-        exclusive: match node.get("exclusive") {
-            Some(_) => boolean(node, "exclusive")?,
-            None => directory.is_some(),
-        },
+        exclusive: directory.is_some(),
         leased: boolean(node, "exclusive")?,
         env: merged,
         health: node.get("health").map(health).transpose()?,

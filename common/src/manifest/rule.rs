@@ -109,6 +109,13 @@ pub(super) static HOME: Rule = Rule {
     pattern: Some(r"^/[^/]"),
 };
 
+/// A path to keep. The rest of its rules depend on `home`, and are checked with it.
+pub(super) static KEPT_PATH: Rule = Rule {
+    expected: "a directory or file of the application, such as `data` or `db.sqlite3`",
+    check: |text| fits(text, TEXT_MAX_BYTES),
+    pattern: None,
+};
+
 /// A hostname.
 pub(super) static HOSTNAME: Rule = Rule {
     expected: "a hostname such as hello.example.com, or a wildcard such as \"*.example.com\"",

@@ -8,6 +8,7 @@ mod redis;
 
 use super::shape::{KnownPlugin, Parameters, Table};
 use crate::application::StopSignal;
+use crate::id::ServiceName;
 
 pub use self::mysql::MYSQL;
 pub use self::postgres::POSTGRES;
@@ -192,6 +193,16 @@ pub(super) const SERVICES: &[KnownPlugin] = &[
         parameters: Parameters::Table(&Table { keys: &[] }),
     },
 ];
+
+/// The credentials of a directory service.
+#[must_use]
+pub fn directory_credentials(name: &ServiceName) -> serde_json::Map<String, serde_json::Value> {
+    let directory = format!("{DIRECTORIES}/{name}");
+    serde_json::Map::from_iter([
+        ("protocol".to_owned(), "directory".into()),
+        ("directory".to_owned(), directory.into()),
+    ])
+}
 
 /// The names of all services that need no server.
 pub fn free() -> impl Iterator<Item = &'static str> {

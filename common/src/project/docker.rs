@@ -132,7 +132,7 @@ fn carry(
         }
         "COPY" | "ADD" => copy::add(rest, layout, source, draft, &why),
         "VOLUME" => draft.notice(format!(
-            "{why}: data written to {rest} is lost at the next deployment: store it in a service `paasmaker.service.filesystem`"
+            "{why}: data written to {rest} is lost at the next deployment: let the program write below its own directory, and run `pm keep APP PATH`"
         )),
         "HEALTHCHECK" => draft.notice(format!("{why}: write `health: {{path: …}}` in the manifest")),
         _ => {}

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Taken;
+use crate::keep::KeptPath;
 use crate::manifest::{runtime, variable_name};
 
 /// The draft.
@@ -11,6 +12,8 @@ pub(super) struct Draft {
     pub(super) name: String,
     /// The directory of the package, if programs expect a certain one.
     pub(super) home: Option<String>,
+    /// The paths that persist, each with the file that it comes from.
+    pub(super) keep: Vec<(KeptPath, String)>,
     /// The language for building, and for running unless a process has its own.
     pub(super) language: Option<Language>,
     /// The build commands.
@@ -141,6 +144,7 @@ impl Draft {
         Self {
             name: mended(name),
             home: None,
+            keep: Vec::new(),
             language: None,
             prepare: Vec::new(),
             release: Vec::new(),
@@ -162,6 +166,15 @@ impl Draft {
     /// Adds a build command.
     pub(super) fn prepare(&mut self, text: impl Into<String>, why: &str) {
         self.prepare.push(Command::new(text, why));
+    }
+
+    /// Keeps a path, unless it is outside of the application's directory.
+    pub(super) fn keep(&mut self, path: &str, why: &str) {
+        if let Ok(path) = KeptPath::try_from(path.to_owned())
+            && self.keep.iter().all(|(known, _)| !known.covers(&path))
+        {
+            self.keep.push((path, why.to_owned()));
+        }
     }
 
     /// Sets a variable for all processes.
@@ -239,6 +252,9 @@ impl Draft {
                 Program::Files(root) => format!("{why}: the files in `{root}` are served"),
                 Program::Pages(root) => format!("{why}: PHP serves the pages in `{root}`"),
             });
+        }
+        for (path, why) in &self.keep {
+            reasons.push(format!("{why}: the application stores data in `{path}`"));
         }
         reasons
     }

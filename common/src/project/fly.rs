@@ -77,7 +77,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
                 }
             }
             "mounts" => draft.notice(format!(
-                "{place}: `mounts` is not carried over: store files in a service `paasmaker.service.filesystem`"
+                "{place}: `mounts` is not carried over: let the program write below its own directory, and run `pm keep APP PATH`"
             )),
             name if NEEDLESS.contains(&name) => {}
             name => draft.notice(format!("{place}: `{name}` is not carried over")),

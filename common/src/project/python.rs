@@ -137,7 +137,7 @@ fn required(project: &str) -> Option<String> {
 }
 
 /// The Django settings file that contains this text outside comments.
-fn settings_with<'a>(source: &Source<'a>, wanted: &str) -> Option<&'a str> {
+pub(super) fn settings_with<'a>(source: &Source<'a>, wanted: &str) -> Option<&'a str> {
     let mut settings = source
         .paths
         .iter()

@@ -308,7 +308,8 @@ impl Configuration {
         }
         draft.processes = processes;
         if draft.env.contains_key("DJANGO_SETTINGS_MODULE") {
-            draft.notice("/app/static was served at /static/: let the application do this, for example with `whitenoise`. Data written to /app/media is lost at the next deployment: store it in a service `paasmaker.service.filesystem`");
+            draft.notice("/app/static was served at /static/: let the application do this, for example with `whitenoise`");
+            draft.keep("media", FILE);
         }
     }
 }

@@ -6,6 +6,16 @@ use std::fmt::{self, Write as _};
 use super::draft::{Command, Cron, Draft, Language, Process, Program};
 use crate::manifest::runtime;
 
+/// The beginning of the line with the kept paths.
+const KEEP: &str = "  keep: [";
+
+/// A concluded manifest without its kept paths. Only the cluster knows whether the application needs them.
+#[must_use]
+pub fn without_keep(manifest: &str) -> String {
+    let lines = manifest.split_inclusive('\n');
+    lines.filter(|line| !line.starts_with(KEEP)).collect()
+}
+
 /// The text of the manifest.
 pub(super) fn manifest(draft: &Draft) -> String {
     let mut text = "# What pm concluded from this project's files. Correct anything that is wrong.\nmanifest: {format: 1}\napplication:\n".to_owned();
@@ -20,6 +30,14 @@ fn application(text: &mut String, draft: &Draft) -> fmt::Result {
     writeln!(text, "  name: {}", quoted(&draft.name))?;
     if let Some(home) = &draft.home {
         writeln!(text, "  home: {}", quoted(home))?;
+    }
+    if let Some((_, why)) = draft.keep.first() {
+        let paths = draft.keep.iter().map(|(path, _)| quoted(&path.to_string()));
+        let paths = paths.collect::<Vec<String>>().join(", ");
+        writeln!(
+            text,
+            "{KEEP}{paths}]   # {why}; runs on one machine, and pauses at each deployment"
+        )?;
     }
     variables(text, "  ", &draft.env)?;
     if !draft.prepare.is_empty() {

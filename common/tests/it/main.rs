@@ -10,6 +10,8 @@ mod cron_slots;
 #[cfg(test)]
 mod generators;
 #[cfg(test)]
+mod keep;
+#[cfg(test)]
 mod manifest_2013;
 #[cfg(test)]
 mod manifest_faults;

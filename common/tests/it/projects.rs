@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::manifest;
 use common::project::{Source, Taken, Unknown, recognise};
 
-fn taken(files: &[(&str, &str)]) -> Result<Taken, Unknown> {
+pub(crate) fn taken(files: &[(&str, &str)]) -> Result<Taken, Unknown> {
     let texts: BTreeMap<&str, &str> = files.iter().copied().collect();
     let paths: BTreeSet<String> = texts.keys().map(|path| (*path).to_owned()).collect();
     let read = |path: &str| texts.get(path).map(|text| (*text).to_owned());

@@ -13,7 +13,9 @@ use common::instance::{Failure, FailureCode};
 use tokio_util::sync::CancellationToken;
 
 use super::{Shared, remove};
+use crate::directories::WorkDirectory;
 use crate::failure::failure;
+use crate::keep;
 
 /// How long to keep these records; pacemakers have long received the result by then.
 const KEPT: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -37,16 +39,21 @@ impl Shared {
         let outcome = async {
             self.copy_source(assigned, &directory, cancelled).await?;
             let path = record.clone();
-            blocking_with(move || write(&path, &BuildState::Running)).await?;
+            let began = blocking_with(move || {
+                write(&path, &BuildState::Running)?;
+                fs::metadata(&path)?.modified()
+            });
+            let began = began.await?;
             tracing::info!(job = %assigned.job, "release or one-off commands started");
             let done = self.run_commands(assigned, &directory, cancelled).await;
             // When the agent shuts down, it ends the commands.
             done.map_err(|failure| match self.shutdown.is_cancelled() {
                 true => interrupted(assigned),
                 false => failure,
-            })
+            })?;
+            check_written(assigned, directory.clone(), began).await
         };
-        let outcome = outcome.await.map(|_| assigned.source.clone());
+        let outcome = outcome.await.map(|()| assigned.source.clone());
         remove(assigned.job, directory.root().to_owned()).await;
         let state = match &outcome {
             Ok(package) => BuildState::Succeeded {
@@ -62,6 +69,22 @@ impl Shared {
         }
         outcome
     }
+}
+
+/// Saves kept files that the commands replaced. Fails if release commands have written a database that is not kept.
+async fn check_written(
+    assigned: &AssignedBuild,
+    directory: WorkDirectory,
+    began: SystemTime,
+) -> Result<(), Failure> {
+    let subject = assigned.is_release.then(|| assigned.subject.clone());
+    let checked = keep::blocking(move || {
+        keep::save_replaced(&directory)?;
+        Ok(subject.map_or(Ok(()), |subject| {
+            keep::check_no_lost_database(&directory, began, &subject)
+        }))
+    });
+    checked.await?
 }
 
 fn interrupted(assigned: &AssignedBuild) -> Failure {

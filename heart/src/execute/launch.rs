@@ -17,10 +17,11 @@ use crate::ending;
 use crate::environment::{self, Places};
 use crate::failure::{failure, failure_of};
 use crate::health::StartCheck;
+use crate::keep::{self, Keeping};
 use crate::local::journal::Written;
 use crate::local::{Event, FENCE_GRACE};
 use crate::runtime::{Chosen, Start};
-use crate::sandbox::{Data, Mount, PM, Sandbox, SandboxInputs};
+use crate::sandbox::{Data, KeptMounts, Mount, PM, Sandbox, SandboxInputs};
 use crate::script::{STARTUP_LIMIT, Scripts};
 use crate::shared_directories;
 use crate::shim::{Lease, LogLimits, ProcessRecord, Secrets, Specification, Streams};
@@ -148,7 +149,11 @@ impl Shared {
         let assigned = &launch.assigned;
         let user = self.owner(assigned.home.as_deref(), &assigned.subject)?;
         shared_directories::check(&assigned.shared_directories, user).await?;
-        let prepared = self.prepare(&launch)?;
+        let mut prepared = self.prepare(&launch)?;
+        let kept = self.prepare_kept(&launch, &prepared.directory).await?;
+        if let Some(sandbox) = &mut prepared.sandbox {
+            sandbox.kept = kept;
+        }
         if launch.needs_startup && !assigned.startup.is_empty() {
             let scripts = prepared.startup(assigned);
             scripts.run(&self.runs, &launch.cancelled).await?;
@@ -260,6 +265,35 @@ impl Shared {
                 is_local: self.address.borrow().is_loopback(),
             }),
         }
+    }
+
+    /// Prepares the kept paths, if there are any. The client of a service uses only the directory that stores them.
+    async fn prepare_kept(
+        &self,
+        launch: &Launch,
+        directory: &WorkDirectory,
+    ) -> Result<Option<KeptMounts>, Failure> {
+        let assigned = &launch.assigned;
+        let Some(keep) = &assigned.keep else {
+            return Ok(None);
+        };
+        if launch.is_delegated() || launch.one_off.as_ref().is_some_and(OneOff::is_client) {
+            let data = self.directories.data(assigned.subject.application_id);
+            let (instances, store) = (self.directories.instances(), data.join(&keep.directory));
+            keep::blocking(move || keep::save_replaced_of_all(&instances, &store)).await?;
+            return Ok(None);
+        }
+        let keeping = Keeping {
+            heart: self,
+            keep,
+            subject: &assigned.subject,
+            home: self.planner.home(assigned.home.as_deref()),
+            directory,
+            instance: assigned.id,
+            run: format!("{}.{}", assigned.id, launch.run),
+            cancelled: &launch.cancelled,
+        };
+        keeping.prepare().await.map(Some)
     }
 
     /// The cache that delegated tasks of an application share; none without an application.

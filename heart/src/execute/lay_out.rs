@@ -92,6 +92,10 @@ struct LayingOut {
 impl LayingOut {
     fn carry_out(&self) -> Result<(), Failure> {
         std::fs::create_dir_all(self.directory.root()).map_err(disk)?;
+        if let Err(error) = crate::keep::save_replaced(&self.directory) {
+            // The files may be damaged, which is why the instance is laid out again.
+            tracing::warn!(instance = %self.assigned.id, %error, "could not save the kept files of an instance");
+        }
         for stale in self.directory.files() {
             remove_if_present(&stale).map_err(disk)?;
         }

@@ -40,6 +40,7 @@ impl Shared {
                 // A full disk must not prevent the deletion of the directory.
                 tracing::warn!(%instance, %error, "could not keep the log of a removed instance");
             }
+            crate::keep::save_replaced(&directory)?;
             remove_if_present(directory.root())?;
             crash.at(CrashPoint::AfterRemove);
             Ok(())

@@ -115,7 +115,7 @@ mod tests {
             cpu_milli: 250,
             ..Usage::default()
         };
-        let usages = Usages::from([(InstanceId(1), usage), (InstanceId(2), usage)]);
+        let usages = Usages::from([(InstanceId(1), usage.clone()), (InstanceId(2), usage)]);
         let text = |names| {
             let mut text = String::new();
             let used = Used {

@@ -75,6 +75,9 @@ impl Sandbox {
         self.hide(&site)?;
         let plain = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
         attach(None, &site.join("proc"), Some("proc"), plain, None).map_err(said("/proc"))?;
+        if let Some(kept) = &self.kept {
+            kept.mount(&within(&site, &self.home))?;
+        }
         settle(&site).map_err(said("the root directory"))
     }
 
@@ -308,7 +311,7 @@ fn memory(place: &Path, options: &str) -> io::Result<()> {
 }
 
 /// Includes everything that is mounted below.
-fn bind(outside: &Path, inside: &Path) -> nix::Result<()> {
+pub(super) fn bind(outside: &Path, inside: &Path) -> nix::Result<()> {
     attach(
         Some(outside),
         inside,

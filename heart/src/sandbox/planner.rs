@@ -372,6 +372,7 @@ impl SandboxPlanner {
         }
         Ok(Sandbox {
             beside: None,
+            kept: None,
             heart: heart.to_owned(),
             home: inputs.home.into(),
             files,

@@ -15,6 +15,7 @@ fn sandbox(place: &Path, package: &[&str], changed: &[&str]) -> Sandbox {
     }
     Sandbox {
         beside: None,
+        kept: None,
         heart: place.to_owned(),
         home: "/app".into(),
         files: Files::Layered {

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use common::assignment::{InstanceReport, Usage};
 use common::id::InstanceId;
-use common::instance::{Failure, FailureCode};
+use common::instance::{Failure, FailureCode, InstanceState};
+use futures_util::TryFutureExt as _;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
@@ -17,8 +18,9 @@ use super::{Files, LAYER_FILES, Sandbox};
 use crate::directories::{Directories, WorkDirectory};
 use crate::execute::Executor;
 use crate::failure::failure;
+use crate::keep;
 use crate::local::Event;
-use crate::shim::StoredSpecification;
+use crate::shim::{ProcessRecord, StoredSpecification};
 use crate::snapshot::Snapshot;
 
 /// Short enough to show what happens during a deployment.
@@ -26,6 +28,9 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// The disk is measured, file by file, only in every fifth round.
 const LOOKS_PER_MEASUREMENT: u32 = 5;
+
+/// Below this many bytes, an instance has so few files that they are measured in every round.
+const FEW_BYTES: u64 = 256 << 10;
 
 /// What each instance uses.
 pub(crate) type Usages = BTreeMap<InstanceId, Usage>;
@@ -42,6 +47,10 @@ pub(crate) struct Watched {
 #[derive(Debug)]
 struct WatchedRun {
     pid: u32,
+    /// True once it has been measured after its start check.
+    has_started: bool,
+    /// True if the last measurement found that a restore has replaced its kept directories.
+    was_stale: bool,
     /// None for a run without a sandbox.
     sandbox: Option<Sandbox>,
     directory: WorkDirectory,
@@ -65,31 +74,43 @@ impl Watched {
     }
 
     /// Measures until the agent shuts down.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(mut self) {
         let mut looks = tokio::time::interval(LOOK_EVERY);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut runs = BTreeMap::new();
-        for look in 0_u32.. {
-            tokio::select! {
+        let mut runs: BTreeMap<InstanceId, WatchedRun> = BTreeMap::new();
+        let mut rounds = 0_u32;
+        loop {
+            let is_round = tokio::select! {
                 () = self.executor.shutdown.cancelled() => return,
-                _ = looks.tick() => {}
-            }
+                _ = looks.tick() => true,
+                // An instance that has just started is measured immediately, before its deployment ends.
+                Ok(()) = self.snapshot.wait_for(|snapshot| {
+                    let mut running = snapshot.instances.iter().filter(|one| has_started(one));
+                    running.any(|one| runs.get(&one.id).is_none_or(|run| !run.has_started))
+                }).map_ok(drop) => false,
+            };
             let reports = self.snapshot.borrow().instances.clone();
             let directories = self.executor.directories.clone();
-            let measures = look % LOOKS_PER_MEASUREMENT == 0;
+            let measures = rounds.is_multiple_of(LOOKS_PER_MEASUREMENT);
+            rounds = rounds.wrapping_add(u32::from(is_round));
             let looked = tokio::task::spawn_blocking(move || {
                 meet(&mut runs, &reports, &directories);
-                for run in runs.values_mut() {
-                    run.look(measures);
+                for report in &reports {
+                    let Some(run) = runs.get_mut(&report.id) else {
+                        continue;
+                    };
+                    let is_new = has_started(report) && !run.has_started;
+                    run.has_started |= is_new;
+                    if is_round || is_new {
+                        run.look(measures || is_new);
+                    }
                 }
                 runs
             });
             // This fails only when the runtime is shutting down.
             let Ok(found) = looked.await else { return };
             runs = found;
-            let usages = runs.iter().filter(|(_, run)| run.sandbox.is_some());
-            let usages = usages.map(|(id, run)| (*id, run.usage)).collect();
-            self.usages.send_replace(Arc::new(usages));
+            self.publish(&runs);
             for (id, run) in &mut runs {
                 if let Some(failure) = run.outgrown() {
                     // Reported once: the run has been told to end.
@@ -104,6 +125,22 @@ impl Watched {
             }
         }
     }
+
+    /// Publishes the measurements. Only a new path with unkept files is worth a report of its own.
+    fn publish(&self, runs: &BTreeMap<InstanceId, WatchedRun>) {
+        let usages = runs.iter().filter(|(_, run)| run.sandbox.is_some());
+        let usages: Usages = usages.map(|(id, run)| (*id, run.usage.clone())).collect();
+        self.usages.send_if_modified(|published| {
+            let known = |id| published.get(id).map_or(0, |usage| usage.unkept.len());
+            let has_news = usages.iter().any(|(id, one)| one.unkept.len() > known(id));
+            *published = Arc::new(usages);
+            has_news
+        });
+    }
+}
+
+fn has_started(report: &InstanceReport) -> bool {
+    report.state == InstanceState::Running && report.pid.is_some()
 }
 
 /// Forgets runs that have ended, and reads the specifications of new ones.
@@ -123,6 +160,8 @@ fn meet(
             let stored = StoredSpecification::read(&directory.run());
             WatchedRun {
                 pid,
+                has_started: false,
+                was_stale: false,
                 sandbox: stored.ok().and_then(|stored| stored.specification.sandbox),
                 directory,
                 counted: None,
@@ -134,6 +173,9 @@ fn meet(
 
 impl WatchedRun {
     fn look(&mut self, measures: bool) {
+        if measures {
+            self.check_kept();
+        }
         let Some(sandbox) = &self.sandbox else { return };
         if let Some(group) = &sandbox.group
             && let Some(counted) = group.counted()
@@ -148,9 +190,33 @@ impl WatchedRun {
             self.usage.memory = counted.memory;
             self.usage.killed = group.refused().memory;
         }
-        if measures || self.usage.disk == 0 {
+        // A copy of the package has many files, even if few were written.
+        let is_layered = matches!(sandbox.files, Files::Layered { .. });
+        if measures || self.usage.disk == 0 || is_layered && self.usage.disk < FEW_BYTES {
             self.usage.disk = written(sandbox, &self.directory);
+            self.usage.unkept = keep::unkept_files(&self.directory);
         }
+    }
+
+    /// Saves kept files that the run has replaced. Restarts it if it still uses directories from before a restore,
+    /// because what it writes there would be deleted with them. `pm service restore` usually does that sooner.
+    fn check_kept(&mut self) {
+        if let Err(error) = keep::save_replaced(&self.directory) {
+            tracing::warn!(pid = self.pid, %error, "could not save a kept file that an instance has replaced");
+        }
+        let is_stale = self.sandbox.is_some() && keep::has_stale_mounts(&self.directory);
+        if is_stale
+            && self.was_stale
+            && let Ok(Some(process)) = ProcessRecord::read(&self.directory.run())
+            && process.application.pid == self.pid
+        {
+            tracing::info!(
+                pid = self.pid,
+                "restarting an instance whose kept directories were restored"
+            );
+            crate::runs::request_stop(&process);
+        }
+        self.was_stale = is_stale;
     }
 
     /// The failure of a run that has written too much.
@@ -227,7 +293,8 @@ pub fn size(directory: &Path) -> u64 {
 }
 
 /// A size in the units of a manifest, rounded down.
-pub(crate) fn in_words(bytes: u64) -> String {
+#[must_use]
+pub fn in_words(bytes: u64) -> String {
     let units: [(u32, &str); 3] = [(30, "GB"), (20, "MB"), (10, "KB")];
     let unit = units.into_iter().find(|(power, _)| {
         let unit = 1_u64 << power;

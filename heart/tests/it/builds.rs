@@ -268,6 +268,7 @@ fn build(node: &Node, commands: &[&str]) -> AssignedBuild {
         run: None,
         directories: Vec::new(),
         shared_directories: Vec::new(),
+        keep: None,
         timeout: Span::seconds(60),
     }
 }

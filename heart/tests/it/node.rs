@@ -399,6 +399,7 @@ pub(crate) fn instance(id: u64, package: PackageReference, command: &str) -> Ass
         home: None,
         directories: Vec::new(),
         shared_directories: Vec::new(),
+        keep: None,
         limits: Limits::default(),
         health: None,
         stop: StopSpec {

@@ -137,6 +137,7 @@ async fn build(
         run: None,
         directories: Vec::new(),
         shared_directories: Vec::new(),
+        keep: None,
         timeout: Span::seconds(60),
     };
     node.pacemaker.assign_builds(vec![build]);

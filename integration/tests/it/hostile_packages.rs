@@ -103,6 +103,7 @@ impl Scene {
             promote: true,
             revision: None,
             origin: None,
+            suggested_keep: Vec::new(),
         };
         let key = format!(
             "{}{}",

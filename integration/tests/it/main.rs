@@ -39,6 +39,8 @@ mod hostile_packages;
 #[cfg(test)]
 mod interfaces;
 #[cfg(test)]
+mod keep;
+#[cfg(test)]
 mod kinds;
 #[cfg(test)]
 mod languages;

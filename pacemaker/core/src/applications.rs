@@ -15,6 +15,7 @@ pub(crate) mod deploy;
 pub(crate) mod domains;
 mod explain;
 mod features;
+pub(crate) mod keep;
 pub(crate) mod lost;
 mod only_copies;
 pub(crate) mod packages;

@@ -44,6 +44,7 @@ commands! {
     applications::delete { DeleteApplication, DeleteWithoutBackup }
     applications::deploy { Deploy }
     applications::domains { AddDomain, RemoveDomain }
+    applications::keep { KeepPaths }
     applications::lost { StartEmpty }
     applications::packages { CommitPackage, ForgetPackages }
     applications::repository { ConnectRepository, WantFetch, NoteFetch }

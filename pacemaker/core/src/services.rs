@@ -178,7 +178,7 @@ impl Application {
 
     /// The name of a directory on its node. A directory has no password, so its rotation counts how often one with
     /// this name was deleted.
-    fn directory(&self, service: &ServiceName) -> String {
+    pub(crate) fn directory(&self, service: &ServiceName) -> String {
         let rotation = self.rotations.get(service);
         directory_name(service, rotation.map_or(0, |rotation| rotation.number))
     }

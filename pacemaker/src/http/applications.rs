@@ -122,7 +122,7 @@ async fn add_usage(api: &Api, views: &mut [ApplicationView]) {
         let heart = sightings.hearts.get(&instance.node);
         let mut reports = heart.iter().flat_map(|heart| &heart.report.instances);
         let report = reports.find(|report| report.id == instance.id);
-        instance.usage = report.and_then(|report| report.usage);
+        instance.usage = report.and_then(|report| report.usage.clone());
     }
 }
 

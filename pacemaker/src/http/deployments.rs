@@ -18,8 +18,8 @@ use crate::http::authentication::Caller;
 use crate::http::endpoint::Call;
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Key;
-use crate::http::packages;
 use crate::http::workspaces::odd_outcome;
+use crate::http::{keep, packages};
 use crate::random::random_key;
 use crate::repositories::PREVIEW_OF;
 use pacemaker_core::records::people::Scope;
@@ -45,6 +45,7 @@ pub(crate) async fn create(
             package: None,
             revision: body.revision,
             origin: body.origin,
+            suggested_keep: body.suggested_keep,
         },
         promote: body.promote,
     };
@@ -140,6 +141,8 @@ async fn deploy(api: &Api, caller: &Caller, key: Key, order: Deployment) -> ApiR
             instance_type.hostnames.clear();
         }
     }
+    let mut notices = checked.notices;
+    notices.extend(keep::complete(api, &workspace, &mut spec, &what.suggested_keep).await?);
     leave_out_newer(&mut spec, release);
     let command = key.once(Command::Deploy(Deploy {
         workspace,
@@ -152,7 +155,7 @@ async fn deploy(api: &Api, caller: &Caller, key: Key, order: Deployment) -> ApiR
         package: what.package.filter(|_| is_second),
         origin: what.origin.filter(|_| release >= ProtocolVersion::THIRD),
     }));
-    job_started(&api.propose(command).await?, checked.notices)
+    job_started(&api.propose(command).await?, notices)
 }
 
 /// Removes what some pacemakers do not support yet.

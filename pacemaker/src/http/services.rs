@@ -253,6 +253,7 @@ async fn move_to(
         api.replica
             .read(|state| state.check_version(moved, node, &version))?;
     }
+    super::keep::check_move(&api, application, call.body.node).await?;
     let command = Command::MoveFiles(MoveFiles {
         application,
         service: service.clone(),

@@ -3,7 +3,7 @@
 use crate::http::endpoint::Route;
 use crate::http::{
     applications, backups, buckets, certificates, changes, clocks, cluster, crons, domains, git,
-    hostnames, imports, jobs, join, nodes, offers, packages, people, replicas, reports,
+    hostnames, imports, jobs, join, keep, nodes, offers, packages, people, replicas, reports,
     repositories, routes, runs, runtimes, services, sessions, settings, statistics, tokens,
     user_tokens, why, workspaces,
 };
@@ -20,6 +20,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         applications::endpoints,
         crons::endpoints,
         domains::endpoints,
+        keep::endpoints,
         git::endpoints,
         hostnames::endpoints,
         jobs::endpoints,

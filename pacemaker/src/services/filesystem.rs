@@ -6,7 +6,6 @@ use std::io;
 
 use async_trait::async_trait;
 use common::manifest::service;
-use serde_json::Map;
 
 use super::{Checked, Made, Provider, ServiceRequest, shared_directory};
 
@@ -19,12 +18,7 @@ impl Provider for Filesystem {
     }
 
     async fn make(&self, order: ServiceRequest) -> Made {
-        let service = &order.service;
-        let directory = format!("{}/{}", service::DIRECTORIES, service.name);
-        let mut credentials = Map::from_iter([
-            ("protocol".to_owned(), "directory".into()),
-            ("directory".to_owned(), directory.into()),
-        ]);
+        let mut credentials = service::directory_credentials(&order.service.name);
         if order.offer.is_some() {
             shared_directory::create(&order).await?;
             credentials.insert("shared".to_owned(), true.into());

@@ -141,6 +141,7 @@ pub(crate) async fn deploy(client: &Client, manifest: &str) -> ApplicationId {
         promote: true,
         revision: None,
         origin: None,
+        suggested_keep: Vec::new(),
     };
     let key = Digest::of(manifest.as_bytes()).to_string();
     let started = client.deploy(&request, &key).await.unwrap();

@@ -154,6 +154,7 @@ async fn broken_manifest_is_refused_with_its_faults() {
         promote: true,
         revision: None,
         origin: None,
+        suggested_keep: Vec::new(),
     };
     let error = client.deploy(&request, "key-1").await.unwrap_err();
 
@@ -175,6 +176,7 @@ async fn source_that_was_never_uploaded_is_refused() {
         promote: true,
         revision: None,
         origin: None,
+        suggested_keep: Vec::new(),
     };
     let error = client.deploy(&request, "key-1").await.unwrap_err();
 
@@ -193,6 +195,7 @@ async fn same_key_deploys_once() {
         promote: true,
         revision: None,
         origin: None,
+        suggested_keep: Vec::new(),
     };
 
     let once = client.deploy(&request, "the same key").await.unwrap();
@@ -228,6 +231,7 @@ pub(crate) async fn begin(client: &Client, content: &[u8]) -> common::id::JobId 
         promote: true,
         revision: None,
         origin: None,
+        suggested_keep: Vec::new(),
     };
     let key = Digest::of(content).to_string();
     client.deploy(&request, &key).await.unwrap().job

@@ -296,6 +296,7 @@ async fn who_may_not_read_a_package_has_to_send_all_of_it() {
         promote: true,
         revision: None,
         origin: None,
+        suggested_keep: Vec::new(),
     };
     for (client, code) in [(&ci, "not_offered"), (&other, "package_not_found")] {
         let refused = client.deploy(&request, "key").await.unwrap_err();

@@ -212,9 +212,7 @@ fn add_hooks(
     let crons = process.crons.iter().map(|cron| cron.command.as_str());
     let text = source.text(&file).unwrap_or_default() + &crons.collect::<String>();
     if text.contains("~/data") || text.contains("/home/dotcloud/data") {
-        draft.notice(format!(
-            "{file}: data written to ~/data is lost at the next deployment: store it in a service `paasmaker.service.filesystem`"
-        ));
+        draft.keep("data", &file);
     }
 }
 

@@ -47,6 +47,10 @@ impl State {
         let may_have_written = application.may_have_written();
         let before = application.data_node;
         let node = before.filter(|node| may_have_written && self.nodes.contains_key(node));
+        // Files can only be carried over to kept paths on the node where they were written.
+        let is_first_keep = !version.spec.keep.is_empty() && !application.has_files;
+        let writers = is_first_keep.then(|| self.nodes_of_writers(application));
+        let node = writers.unwrap_or_default().first().copied().or(node);
         let node = node.or_else(|| self.node_for_files(&version.spec));
         let Some(record) = node.and_then(|node| self.nodes.get(&node)) else {
             return Err(reject(

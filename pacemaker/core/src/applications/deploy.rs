@@ -8,6 +8,7 @@ use common::assignment::PackageReference;
 use common::digest::Digest;
 use common::id::{ApplicationId, VersionId, VersionNumber, WorkspaceStub};
 use common::job::{JobKind, StepName};
+use common::keep::KeptPath;
 use common::manifest::MANIFEST_MAX_BYTES;
 use common::origin::Origin;
 use common::protocol::ProtocolVersion;
@@ -71,6 +72,8 @@ pub struct Deployed {
     pub revision: Option<Revision>,
     /// Where the source comes from.
     pub origin: Option<Origin>,
+    /// Paths to keep in addition to those of the manifest, unless the application has a database.
+    pub suggested_keep: Vec<KeptPath>,
 }
 
 impl State {
@@ -86,6 +89,7 @@ impl State {
             package: package.map(|package| package.digest.clone()),
             revision: version.revision.clone(),
             origin: application.origins.last().cloned(),
+            suggested_keep: version.spec.keep.clone(),
         })
     }
 }
@@ -180,6 +184,7 @@ impl LogCommand for Deploy {
         });
         let (mut application, mut version) = self.draft(application, (source, built), change);
         change.state.check_data(&application, &version)?;
+        application.check_keep(&version)?;
         change.state.bind_to_files(&mut application, &mut version)?;
         let place = if self.promote {
             VersionPlacement::Current

@@ -13,6 +13,7 @@ pub(super) fn needs_of_version(spec: &VersionSpec) -> Option<Feature> {
     let VersionSpec {
         application: _,
         home,
+        keep,
         prepare: _,
         release,
         instance_types,
@@ -33,7 +34,8 @@ pub(super) fn needs_of_version(spec: &VersionSpec) -> Option<Feature> {
     ];
     let of_version = of_version.map(|(is_used, what)| is_used.then_some(Feature::second(what)));
     let of_types = instance_types.iter().map(needs_of_instance_type);
-    Feature::newest(of_types.chain(of_version))
+    let of_keep = (!keep.is_empty()).then_some(super::keep::KEEP);
+    Feature::newest(of_types.chain(of_version).chain([of_keep]))
 }
 
 fn needs_of_instance_type(spec: &InstanceTypeSpec) -> Option<Feature> {

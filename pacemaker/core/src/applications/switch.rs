@@ -79,7 +79,7 @@ impl Transition<'_> {
         let Some(application) = self.state.applications.get(&id) else {
             return;
         };
-        if !application.handover {
+        if !application.handover || !application.carry_over.stopping.is_empty() {
             return;
         }
         let owner = application

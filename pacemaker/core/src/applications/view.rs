@@ -84,6 +84,9 @@ impl State {
             services: self.services_of(application),
             gone: application.gone.clone(),
             origins: application.origins.clone(),
+            keep: current
+                .map_or(&application.keep, |one| &one.spec.keep)
+                .clone(),
         })
     }
 

@@ -84,6 +84,7 @@ impl State {
             home: version.home(),
             directories: application.directories_of(version),
             shared_directories: self.shared_directories(application, version),
+            keep: application.keep_of(version),
             limits: spec.limits,
             health: spec.health.clone(),
             stop: spec.stop.clone(),
@@ -125,6 +126,7 @@ impl State {
             is_release: false,
             directories: Vec::new(),
             shared_directories: Vec::new(),
+            keep: None,
             run: None,
         })
     }
@@ -153,6 +155,7 @@ impl State {
             is_release: true,
             directories: application.directories_of(version),
             shared_directories: self.shared_directories(application, version),
+            keep: application.keep_of(version),
             run: None,
         })
     }

@@ -92,7 +92,11 @@ impl State {
         match version.goal {
             VersionGoal::Absent => None,
             VersionGoal::Registered => Some(InstanceGoal::Registered),
-            VersionGoal::Running if application.is_held || application.lacks_data(version) => {
+            VersionGoal::Running
+                if application.is_held
+                    || application.lacks_data(version)
+                    || application.must_stop(version) =>
+            {
                 Some(InstanceGoal::Registered)
             }
             VersionGoal::Running => {

@@ -93,6 +93,7 @@ impl State {
             home: Some(HOME.to_owned()),
             directories: Vec::new(),
             shared_directories: Vec::new(),
+            keep: None,
             limits: Limits::default(),
             health: None,
             stop: StopSpec::default(),

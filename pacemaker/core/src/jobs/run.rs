@@ -159,6 +159,7 @@ impl State {
             is_release: false,
             directories: application.directories_of(version),
             shared_directories: self.shared_directories(application, version),
+            keep: application.keep_of(version),
             run: Some(AssignedRun {
                 instance_type: spec.name.clone(),
                 command: command.map(|Sealed(text)| Secret::new(text.clone())),

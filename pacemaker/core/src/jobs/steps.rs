@@ -238,6 +238,7 @@ impl Transition<'_> {
             }
             self.succeed_step(job, name, step);
         }
+        self.note_stopped_writers(id);
         self.end_handover(id);
     }
 
@@ -307,6 +308,7 @@ mod tests {
         let mut spec = VersionSpec {
             application: ApplicationName::parse("shop").unwrap(),
             home: None,
+            keep: Vec::new(),
             prepare: None,
             release: None,
             instance_types: Vec::new(),

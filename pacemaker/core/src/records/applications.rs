@@ -10,6 +10,7 @@ use common::id::{
     NodeId, ServiceName, VersionId, VersionNumber, WorkspaceId,
 };
 use common::instance::GoneInstance;
+use common::keep::KeptPath;
 use common::origin::Origin;
 use common::revision::Revision;
 use common::secret::Secret;
@@ -130,6 +131,29 @@ pub struct Application {
     /// The origins of its versions, newest last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub origins: Vec<Origin>,
+    /// The paths that new versions keep in addition to those of their manifests.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keep: Vec<KeptPath>,
+    /// The paths that it last began to keep.
+    #[serde(default, skip_serializing_if = "CarryOver::is_none")]
+    pub carry_over: CarryOver,
+}
+
+/// Paths that an application has begun to keep, and the instances that had used them before.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CarryOver {
+    /// The paths.
+    pub paths: Vec<KeptPath>,
+    /// The instances of the version that was current, whose files are carried over.
+    pub writers: Vec<InstanceId>,
+    /// Instances of any version that have not stopped since.
+    pub stopping: BTreeSet<InstanceId>,
+}
+
+impl CarryOver {
+    fn is_none(&self) -> bool {
+        self.paths.is_empty()
+    }
 }
 
 /// The goal of a version's instances.
@@ -246,6 +270,8 @@ impl Application {
             staying: BTreeSet::new(),
             domains: BTreeMap::new(),
             origins: Vec::new(),
+            keep: Vec::new(),
+            carry_over: CarryOver::default(),
         }
     }
 

@@ -75,7 +75,7 @@ impl LogCommand for RenewServices {
 
 impl Transition<'_> {
     /// Begins a release of the current version that first creates its services again.
-    pub(super) fn tell_anew(
+    pub(crate) fn tell_anew(
         &mut self,
         id: ApplicationId,
         version: Version,

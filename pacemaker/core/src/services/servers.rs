@@ -234,11 +234,8 @@ impl State {
     }
 
     /// The kind of a service, whatever its source: every Redis is a `paasmaker.service.redis`.
-    pub(crate) fn kind_of(
-        &self,
-        application: ApplicationId,
-        service: &ServiceSpec,
-    ) -> Option<PluginName> {
+    #[must_use]
+    pub fn kind_of(&self, application: ApplicationId, service: &ServiceSpec) -> Option<PluginName> {
         match self.source_of(application, service) {
             Source::Free => Some(service.plugin.clone()),
             Source::Own(kind) => PluginName::parse(kind.shared).ok(),
@@ -385,6 +382,7 @@ fn spec(server: &Server, name: ApplicationName) -> Result<VersionSpec, NameError
     Ok(VersionSpec {
         application: name,
         home: None,
+        keep: Vec::new(),
         prepare: None,
         release: None,
         instance_types: vec![InstanceTypeSpec {

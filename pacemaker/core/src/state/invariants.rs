@@ -197,7 +197,8 @@ impl State {
                 broken.push(format!("application {id} keeps its current version warm"));
             }
             for (name, versions) in self.exclusive_runners(application) {
-                if versions.len() > 1 {
+                // Types that have just become exclusive, because they keep a path, are still stopping.
+                if versions.len() > 1 && application.carry_over.stopping.is_empty() {
                     broken.push(format!(
                         "exclusive type `{name}` of application {id} should run in several versions: {versions:?}"
                     ));

@@ -12,6 +12,7 @@ mod final_backups;
 mod gone;
 mod instances;
 mod joins;
+mod keep;
 mod lost_data;
 mod names;
 mod nightly;

@@ -158,6 +158,7 @@ async fn deploy(client: &Client, workspace: &str, name: &str) -> ApplicationId {
         promote: true,
         revision: None,
         origin: None,
+        suggested_keep: Vec::new(),
     };
     let started = client.deploy(&request, name).await.unwrap();
     finished(client, started.job).await;

@@ -169,6 +169,7 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("delete", applications::VIEW.path, User(Operator)),
     ("post", applications::ROLLBACK.path, User(Developer)),
     ("post", applications::RESTART.path, User(Developer)),
+    ("post", common::api::keep::CHANGE.path, User(Developer)),
     ("post", applications::COPY.path, User(Developer)),
     ("put", applications::SCALE.path, User(Developer)),
     ("post", applications::ACT_ON_VERSION.path, User(Developer)),

@@ -33,6 +33,10 @@ impl Meaning for Prepare {
 pub(crate) struct Release;
 
 impl Meaning for Release {
+    fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
+        change.begin_carry_over(target);
+    }
+
     fn is_met(&self, work: &Work<'_>) -> bool {
         work.version.is_released
     }
@@ -62,6 +66,11 @@ impl PlaceInstances {
 impl Meaning for PlaceInstances {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
         change.want(target.application, target.version, VersionGoal::Running);
+        // Exclusive types only start at the handover.
+        let version = change.version(target.application, target.version);
+        if version.is_some_and(|one| one.spec.instance_types.iter().any(|spec| !spec.exclusive)) {
+            change.begin_carry_over(target);
+        }
     }
 
     fn is_met(&self, work: &Work<'_>) -> bool {

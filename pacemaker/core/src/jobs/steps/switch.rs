@@ -80,6 +80,7 @@ pub(crate) struct Promote;
 
 impl Meaning for Promote {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
+        change.begin_carry_over(target);
         change.begin_handover(target.application);
     }
 

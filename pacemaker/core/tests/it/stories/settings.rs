@@ -12,7 +12,7 @@ use super::{current, hello, job_of};
 use crate::world::{Behaviour, World};
 use pacemaker_core::records::settings::Value;
 
-fn with_release(spec: VersionSpec) -> VersionSpec {
+pub(super) fn with_release(spec: VersionSpec) -> VersionSpec {
     let script = ShellScript {
         commands: vec!["migrate".to_owned()],
     };

@@ -1,0 +1,93 @@
+//! Kept paths in manifests, and in recognized projects.
+
+use common::application::VersionSpec;
+use common::manifest::{self, Fault};
+use common::project::without_keep;
+
+use crate::projects::taken;
+
+/// Reads a manifest with these kept paths, and more keys for its only type.
+fn read(keep: &str, more: &str) -> Result<VersionSpec, Vec<Fault>> {
+    let text = format!(
+        "manifest: {{format: 1}}
+application: {{name: shop, keep: {keep}}}
+instances:
+  - name: web
+    runtime: {{plugin: paasmaker.runtime.static, version: 1, parameters: {{document_root: .}}}}
+    {more}"
+    );
+    manifest::parse(&text).map(|checked| checked.spec)
+}
+
+fn kept(spec: &VersionSpec) -> Vec<String> {
+    spec.keep.iter().map(ToString::to_string).collect()
+}
+
+#[test]
+fn every_spelling_of_a_path_is_kept_once() {
+    let paths = "[data/db, ./data/, /app/data, ~/data, data//x, conf.d/, db.sqlite3]";
+
+    let spec = read(paths, "").unwrap();
+
+    assert_eq!(kept(&spec), ["data", "conf.d/", "db.sqlite3"]);
+    let directories: Vec<bool> = spec.keep.iter().map(|one| one.is_directory()).collect();
+    assert_eq!(directories, [true, true, false]);
+    assert!(spec.services[0].is_directory() && spec.instance_types[0].exclusive);
+    assert!(!read(paths, "exclusive: false").unwrap().instance_types[0].exclusive);
+}
+
+#[test]
+fn paths_that_are_not_below_the_application_are_refused() {
+    for (path, why) in [
+        ("../data", "below /app"),
+        ("a/../../b", "below /app"),
+        ("/application/data", "below /app"),
+        ("/app", "whole directory"),
+        (".", "whole directory"),
+        ("'*.db'", "not expanded"),
+        ("'data\\uploads'", "backslash"),
+        ("'a, b'", "several paths"),
+    ] {
+        let faults = read(&format!("[{path}]"), "").unwrap_err();
+
+        assert_eq!(faults[0].path, "application.keep[0]");
+        assert!(faults[0].message.contains(why), "{path}: {faults:?}");
+    }
+}
+
+#[test]
+fn a_linker_never_runs_on_a_kept_path() {
+    let linker = "startup: [{plugin: paasmaker.startup.filesystemlinker, parameters: {directories: [data/uploads, media]}}]
+services: [{name: files, plugin: paasmaker.service.filesystem}]";
+
+    let spec = read("[media]", linker).unwrap();
+
+    let commands = &spec.instance_types[0].startup[0].commands;
+    assert!(matches!(&commands[..], [only] if only.contains("/data/files/data/uploads")));
+    assert!(read("[data]", linker).is_err());
+}
+
+#[test]
+fn django_keeps_its_sqlite_database_and_its_uploads() {
+    let new = "'ENGINE': 'django.db.backends.sqlite3',\n'NAME': BASE_DIR / 'db.sqlite3',\n";
+    let old = "\"NAME\": os.path.join(BASE_DIR, \"var\", \"shop.sqlite\"),\nMEDIA_ROOT = os.path.join(BASE_DIR, 'media')";
+    let other = "# 'NAME': BASE_DIR / 'db.sqlite3',\nMEDIA_ROOT = BASE_DIR / 'media'";
+    let cases: [(&str, &[&str]); 3] = [
+        (new, &["db.sqlite3"]),
+        (old, &["var/shop.sqlite", "media"]),
+        (other, &[]),
+    ];
+    for (settings, expected) in cases {
+        let files = [
+            ("manage.py", ""),
+            ("shop/wsgi.py", ""),
+            ("shop/settings.py", settings),
+        ];
+
+        let text = taken(&files).unwrap().manifest;
+
+        assert_eq!(kept(&manifest::parse(&text).unwrap().spec), expected);
+        let without = manifest::parse(&without_keep(&text)).unwrap().spec;
+        assert!(without.keep.is_empty() && without.services.is_empty());
+    }
+}

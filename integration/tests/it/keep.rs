@@ -1,0 +1,93 @@
+//! Kept paths: what an application writes next to its code persists, and is not lost without a warning.
+
+use anyhow::Result;
+use integration::{DevProcess, TestApp, eventually};
+use serde_json::json;
+
+/// `/add` stores a note in three ways. Each request answers how many notes each of them has.
+const NOTES: &str = r#"
+import http.server, os, sqlite3
+class Notes(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        db = sqlite3.connect("db.sqlite3")
+        db.execute("create table if not exists note (text)")
+        if self.path == "/add":
+            with db: db.execute("insert into note values ('x')")
+            with open(f"uploads/{len(os.listdir('uploads'))}", "w") as file: file.write("x")
+            with open("notes.new", "w") as file: file.write(open("notes.txt").read() + "x")
+            os.rename("notes.new", "notes.txt")
+        rows = db.execute("select count(*) from note").fetchone()[0]
+        db.close()
+        self.send_response(200); self.end_headers()
+        self.wfile.write(f"{rows} {len(os.listdir('uploads')) - 1} {len(open('notes.txt').read())}".encode())
+http.server.HTTPServer(("0.0.0.0", int(os.environ["PORT"])), Notes).serve_forever()
+"#;
+
+fn notes() -> Result<TestApp> {
+    let application = TestApp::command("notes", "python3 notes.py")?;
+    application.file("notes.py", NOTES)?;
+    application.file("notes.txt", "")?;
+    application.file("uploads/.gitkeep", "")?;
+    Ok(application)
+}
+
+async fn counts(dev: &DevProcess, path: &str) -> Result<String> {
+    let response = dev.get(&DevProcess::host("notes"), path).await?;
+    Ok(String::from_utf8(response.body)?)
+}
+
+#[tokio::test]
+async fn written_files_are_reported_carried_over_and_restored() -> Result<()> {
+    let (dev, application) = (DevProcess::start().await?, notes()?);
+    let pm = async |words: &str| {
+        let words: Vec<&str> = words.split(' ').collect();
+        dev.pm(&words).await?.success()
+    };
+    let deploy = ["deploy", application.argument()?];
+    dev.pm(&deploy).await?.success()?;
+    assert_eq!(counts(&dev, "/add").await?, "1 1 1");
+
+    eventually("the status names the written paths", || async {
+        let status = pm("status notes").await.ok()?.stdout;
+        let advice = "`pm keep notes db.sqlite3 notes.txt uploads`";
+        status.contains(advice).then_some(())
+    })
+    .await?;
+    pm("keep notes db.sqlite3 ./notes.txt /app/uploads/").await?;
+    assert_eq!(counts(&dev, "/add").await?, "2 2 2");
+
+    pm("service backup notes kept").await?;
+    assert_eq!(counts(&dev, "/add").await?, "3 3 3");
+    dev.pm(&deploy).await?.success()?;
+    assert_eq!(counts(&dev, "/add").await?, "4 4 4");
+    assert_eq!(pm("run notes -- cat notes.txt").await?.stdout, "xxxx");
+
+    pm("service restore notes kept --yes").await?;
+    assert_eq!(counts(&dev, "/").await?, "2 2 2");
+    dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn release_commands_migrate_the_database_of_the_running_version_or_fail() -> Result<()> {
+    let (dev, mut application) = (DevProcess::start().await?, notes()?);
+    dev.pm(&["deploy", application.argument()?])
+        .await?
+        .success()?;
+    assert_eq!(counts(&dev, "/add").await?, "1 1 1");
+    let migrate = "import sqlite3; sqlite3.connect('db.sqlite3').executescript('create table if not exists note (text); insert into note values (1)')";
+    application.file("migrate.py", migrate)?;
+    let release = json!({"commands": ["python3 migrate.py"]});
+    application.set("/application/release", release)?;
+
+    let refused = dev.pm(&["deploy", application.argument()?]).await?;
+    application.set("/application/keep", json!(["db.sqlite3"]))?;
+    let deployed = dev.pm(&["deploy", application.argument()?]).await?;
+
+    let refused = refused.failure()?.stderr;
+    assert!(refused.contains("pm keep notes db.sqlite3"), "{refused}");
+    deployed.success()?;
+    assert_eq!(counts(&dev, "/").await?, "2 0 0");
+    dev.passed();
+    Ok(())
+}

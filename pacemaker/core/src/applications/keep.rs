@@ -1,0 +1,285 @@
+//! Kept paths (`application.keep`, `pm keep`), and how an application begins to keep one.
+//!
+//! ```text
+//! a new version is about to use a new path ─► all versions keep it ─► their instances stop ─► they may start again
+//! ```
+//! The heart carries the files over before the next process starts, whichever version that belongs to. So release
+//! commands, a failed deployment and a rollback all find the same data.
+
+use common::assignment::with_provider;
+use common::id::{ApplicationId, ApplicationName, InstanceId, NodeId, WorkspaceStub};
+use common::instance::InstanceGoal;
+use common::keep::{self, AssignedKeep, KeepError, KeptPath};
+use common::manifest::service::directory_credentials;
+use serde::{Deserialize, Serialize};
+
+use super::check_idle;
+use crate::instances::{has_no_process, is_silent};
+use crate::limits::MESSAGE_MAX_BYTES;
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::applications::{Application, CarryOver, Version, VersionTarget};
+use crate::records::instances::Exposure;
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::state::State;
+use crate::text::head;
+use crate::transition::Transition;
+
+/// The protocol feature of kept paths.
+pub(super) const KEEP: Feature = Feature::third("kept paths (`keep`)");
+
+/// Keeps paths in addition to those of the manifest, or stops that.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeepPaths {
+    /// The application.
+    pub application: ApplicationId,
+    /// The paths.
+    pub paths: Vec<KeptPath>,
+    /// True if later deployments no longer keep them.
+    pub remove: bool,
+}
+
+impl LogCommand for KeepPaths {
+    fn needs(&self) -> Option<Feature> {
+        Some(KEEP)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        let verb = if self.remove { "stopped" } else { "began" };
+        let text = format!("{verb} keeping {}", self.in_words());
+        Some(AuditNote::application(self.application, text))
+    }
+
+    /// Without a current version, the next deployment keeps the paths.
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let application = change.state.find_application(self.application)?;
+        check_idle(application)?;
+        let kept = self.paths_after(application)?;
+        let current = application.current_version();
+        let outcome = match current.filter(|one| !self.remove && !one.keeps_all(&self.paths)) {
+            Some(version) => {
+                let (application, version) = (application.clone(), version.clone());
+                self.release(change, application, version)?
+            }
+            None => Outcome::Done,
+        };
+        if let Some(application) = change.application(self.application) {
+            application.keep = kept;
+        }
+        Ok(outcome)
+    }
+}
+
+impl KeepPaths {
+    fn in_words(&self) -> String {
+        head(&keep::in_words(&self.paths), MESSAGE_MAX_BYTES)
+    }
+
+    /// The paths that the application keeps by command afterwards.
+    fn paths_after(&self, application: &Application) -> Result<Vec<KeptPath>, Rejection> {
+        let mut kept = application.keep.clone();
+        for path in &self.paths {
+            let count = kept.len();
+            kept.retain(|known| known.path() != path.path());
+            if !self.remove {
+                kept.push(path.clone());
+            } else if kept.len() == count {
+                let why = format!(
+                    "`{path}` was not added with `pm keep`: if it is in the manifest, remove it there (`pm init` writes one), and deploy"
+                );
+                return Err(reject(RejectionCode::Invalid, why));
+            }
+        }
+        if kept.len() > keep::PATHS_MAX {
+            return Err(refusal(&KeepError::TooMany));
+        }
+        Ok(kept)
+    }
+
+    /// Begins a release of the current version that keeps the paths. `application` is a copy.
+    fn release(
+        &self,
+        change: &mut Transition<'_>,
+        mut application: Application,
+        mut version: Version,
+    ) -> Result<Outcome, Rejection> {
+        let kept = version.spec.keep_also(&self.paths);
+        kept.map_err(|error| refusal(&error))?;
+        application.check_names(&version.spec.services)?;
+        change.state.check_data(&application, &version)?;
+        change.state.bind_to_files(&mut application, &mut version)?;
+        let words = format!("keeps {}", self.in_words());
+        let outcome = change.tell_anew(self.application, version, words)?;
+        change.bind(self.application, application.data_node);
+        Ok(outcome)
+    }
+}
+
+fn refusal(error: &KeepError) -> Rejection {
+    reject(RejectionCode::Invalid, error.to_string())
+}
+
+impl Version {
+    fn keeps_all(&self, paths: &[KeptPath]) -> bool {
+        paths.iter().all(|path| path.is_in(&self.spec.keep))
+    }
+
+    /// Makes a deployed version keep more paths. Returns false, and changes nothing, if they conflict with it.
+    fn keep_also(&mut self, paths: &[KeptPath]) -> bool {
+        let mut spec = self.spec.clone();
+        if spec.keep_also(paths).is_err() {
+            return false;
+        }
+        // Otherwise, its services are created before it starts.
+        let has_services = self.credentials.is_some() || !self.instances.is_empty();
+        let added = spec.services.get(self.spec.services.len());
+        if let Some(service) = added.filter(|_| has_services) {
+            let mut credentials = self.service_credentials();
+            credentials.extend([with_provider(service, directory_credentials(&service.name))]);
+            self.credentials = Some(credentials);
+        }
+        self.spec = spec;
+        true
+    }
+}
+
+impl Application {
+    /// The kept paths of a version's processes.
+    pub(crate) fn keep_of(&self, version: &Version) -> Option<AssignedKeep> {
+        let paths = &version.spec.keep;
+        let mut directories = version.directories();
+        let service = directories.find(|one| one.name.as_str() == keep::SERVICE)?;
+        let carried = self.carry_over.paths.iter().filter(|one| one.is_in(paths));
+        (!paths.is_empty()).then(|| AssignedKeep {
+            directory: self.directory(&service.name),
+            paths: paths.clone(),
+            carried: carried.cloned().collect(),
+            writers: self.carry_over.writers.clone(),
+        })
+    }
+
+    /// True while a version has instances that were started before it kept a path.
+    pub(crate) fn must_stop(&self, version: &Version) -> bool {
+        !self.carry_over.stopping.is_disjoint(&version.instances)
+    }
+
+    /// Refuses a new version whose paths the current one could not keep too.
+    pub(super) fn check_keep(&self, version: &Version) -> Result<(), Rejection> {
+        let current = self.current_version();
+        let Some(current) = current.filter(|one| !one.keeps_all(&version.spec.keep)) else {
+            return Ok(());
+        };
+        let kept = current.spec.clone().keep_also(&version.spec.keep);
+        kept.map_err(|error| {
+            let why = format!("could not carry over the files of the current version: {error}");
+            reject(RejectionCode::Invalid, why)
+        })
+    }
+}
+
+impl State {
+    /// The application that a deployment is for, if it exists.
+    #[must_use]
+    pub fn deployed_to(
+        &self,
+        workspace: &WorkspaceStub,
+        name: &ApplicationName,
+    ) -> Option<&Application> {
+        self.application_by_name(self.workspace_by_stub(workspace)?.id, name)
+    }
+
+    /// The nodes on which the current version runs, that of the oldest instance of the first type first.
+    #[must_use]
+    pub fn nodes_of_writers(&self, application: &Application) -> Vec<NodeId> {
+        let Some(version) = application.current_version() else {
+            return Vec::new();
+        };
+        let mut nodes = Vec::new();
+        for spec in &version.spec.instance_types {
+            for instance in self.instances_of(version) {
+                let node = self.nodes.get(&instance.node);
+                if instance.assigned
+                    && instance.instance_type == spec.name
+                    && node.is_some_and(|node| node.takes_instances())
+                    && !nodes.contains(&instance.node)
+                {
+                    nodes.push(instance.node);
+                }
+            }
+        }
+        nodes
+    }
+}
+
+impl Transition<'_> {
+    /// Binds all versions with directories to a node.
+    fn bind(&mut self, id: ApplicationId, node: Option<NodeId>) {
+        let record = node.and_then(|node| self.state.nodes.get(&node));
+        let key = record.map(|record| record.node.description.key.clone());
+        if let Some(application) = self.application(id).filter(|_| key.is_some()) {
+            application.data_node = node;
+            for version in application.versions.values_mut() {
+                version.follow_data(key.as_deref());
+            }
+        }
+    }
+
+    /// Makes all versions keep the new paths of a version that is about to use them, and stops their instances.
+    pub(crate) fn begin_carry_over(&mut self, target: VersionTarget) {
+        let Some(application) = self.application(target.application) else {
+            return;
+        };
+        let coming = application.versions.get(&target.version);
+        let coming = coming.filter(|version| version.is_untried);
+        let Some((coming, current)) = coming.zip(application.current_version()) else {
+            return;
+        };
+        let paths = coming.spec.keep.iter();
+        let paths = paths.filter(|path| !path.is_in(&current.spec.keep));
+        let paths: Vec<KeptPath> = paths.cloned().collect();
+        if paths.is_empty() {
+            return;
+        }
+        let mut carry_over = CarryOver {
+            writers: current.instances.iter().copied().collect(),
+            stopping: std::mem::take(&mut application.carry_over.stopping),
+            paths,
+        };
+        for version in application.versions.values_mut() {
+            if !version.keeps_all(&carry_over.paths) && version.keep_also(&carry_over.paths) {
+                carry_over.stopping.extend(&version.instances);
+            }
+        }
+        application.carry_over = carry_over;
+        application.handover = true;
+        application.has_files = true;
+        let node = application.data_node;
+        self.bind(target.application, node);
+    }
+
+    /// Lets versions run again whose instances have stopped. Those that are not on the node with the files are
+    /// replaced.
+    pub(crate) fn note_stopped_writers(&mut self, id: ApplicationId) {
+        let Some(application) = self.state.applications.get(&id) else {
+            return;
+        };
+        let data_node = application.data_node;
+        let stopping: Vec<InstanceId> = application.carry_over.stopping.iter().copied().collect();
+        for stopped in stopping {
+            if let Some(instance) = self.state.instances.get(&stopped) {
+                let is_elsewhere = Some(instance.node) != data_node;
+                let has_stopped = !instance.wants_process() && has_no_process(instance.seen.state);
+                let is_given_up = is_elsewhere && is_silent(self.state, instance);
+                if !has_stopped && !is_given_up {
+                    continue;
+                }
+                if is_elsewhere && instance.assigned {
+                    self.expose(stopped, Exposure::Out);
+                    self.set_goal(stopped, InstanceGoal::Registered, false);
+                }
+            }
+            if let Some(application) = self.application(id) {
+                application.carry_over.stopping.remove(&stopped);
+            }
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! Kept paths: the endpoint of `pm keep`, and the paths that a deployment keeps in addition to its manifest's.
+
+use std::sync::Arc;
+
+use common::api::NoQuery;
+use common::api::keep::{CHANGE, KeepChanged, KeepRequest};
+use common::application::{HOME, ServiceSpec, VersionSpec};
+use common::id::{ApplicationId, NodeId, WorkspaceStub};
+use common::keep::{self, KeptPath};
+use common::manifest::Notice;
+use common::manifest::service::{self, MYSQL, POSTGRES};
+use common::protocol::ProtocolVersion;
+use http::StatusCode;
+use pacemaker_core::State;
+use pacemaker_core::command::{Command, KeepPaths, Outcome};
+use pacemaker_core::records::applications::Application;
+
+use crate::http::Api;
+use crate::http::deployments::job_started;
+use crate::http::endpoint::{Call, Route, typed};
+use crate::http::error::{ApiResult, Failure};
+use crate::raft::ProposeError;
+
+pub(crate) fn endpoints() -> Vec<Route> {
+    vec![typed(&CHANGE, change)]
+}
+
+async fn change(
+    api: Arc<Api>,
+    call: Call<ApplicationId, NoQuery, KeepRequest>,
+) -> ApiResult<KeepChanged> {
+    let home = api.replica.read(|state| {
+        let version = state.applications().get(&call.path)?.current_or_newest()?;
+        version.spec.home.clone()
+    });
+    let parse = |text: &String| KeptPath::parse(text, home.as_deref().unwrap_or(HOME));
+    let paths = call.body.paths.iter().map(parse);
+    let paths = paths.collect::<Result<Vec<KeptPath>, _>>();
+    let command = Command::KeepPaths(KeepPaths {
+        application: call.path,
+        paths: paths.map_err(|error| refusal(&error.to_string()))?,
+        remove: call.body.remove,
+    });
+    if !call.body.remove {
+        check_hearts(&api).await?;
+    }
+    let outcome = api.propose(call.key.once(command)).await?;
+    let job = matches!(outcome, Outcome::Job { .. }).then(|| job_started(&outcome, Vec::new()));
+    Ok(KeepChanged {
+        job: job.transpose()?,
+    })
+}
+
+fn refusal(why: &str) -> Failure {
+    Failure::new(
+        StatusCode::UNPROCESSABLE_ENTITY,
+        "invalid",
+        "The path cannot be kept.",
+        format!("The path cannot be kept: {why}."),
+    )
+}
+
+/// The live nodes whose hearts would ignore kept paths, and lose what is written there.
+async fn older_hearts(api: &Api) -> ApiResult<Vec<NodeId>> {
+    let sightings = api.leader.sightings().await;
+    let sightings = sightings.map_err(|_| ProposeError::NoLeader)?;
+    let hearts = sightings.hearts.iter();
+    let older = hearts.filter(|(_, heart)| heart.report.protocol < ProtocolVersion::THIRD);
+    let older = older.map(|(node, _)| *node);
+    Ok(api
+        .replica
+        .read(|state| older.filter(|node| !state.is_silent(*node)).collect()))
+}
+
+async fn check_hearts(api: &Api) -> ApiResult<()> {
+    let older = older_hearts(api).await?;
+    older.first().map_or(Ok(()), |node| Err(too_old(*node)))
+}
+
+fn too_old(node: NodeId) -> Failure {
+    refusal(&format!(
+        "node {node} runs an older `pm`, which ignores `keep`: upgrade it first"
+    ))
+}
+
+/// Refuses to move an application with kept paths to a node that would ignore them.
+pub(super) async fn check_move(api: &Api, id: ApplicationId, node: NodeId) -> ApiResult<()> {
+    let keeps = api.replica.read(|state| {
+        let current = state.applications().get(&id)?.current_version()?;
+        Some(!current.spec.keep.is_empty())
+    });
+    if keeps == Some(true) && older_hearts(api).await?.contains(&node) {
+        return Err(too_old(node));
+    }
+    Ok(())
+}
+
+/// Adds the paths of `pm keep` to a new version, and the `suggested` ones unless the application is better off without
+/// them. Returns a notice about suggestions that the current version does not keep.
+pub(super) async fn complete(
+    api: &Api,
+    workspace: &WorkspaceStub,
+    spec: &mut VersionSpec,
+    suggested: &[KeptPath],
+) -> ApiResult<Option<Notice>> {
+    let (added, current, obstacle) = api.replica.read(|state| {
+        let application = state.deployed_to(workspace, &spec.application);
+        let current = application.and_then(Application::current_version);
+        (
+            application.map_or_else(Vec::new, |one| one.keep.clone()),
+            current.map_or_else(Vec::new, |one| one.spec.keep.clone()),
+            obstacle(state, application, spec),
+        )
+    });
+    // What is kept already stays so: its data would vanish otherwise.
+    let suggested = suggested.iter().cloned();
+    let (known, mut new): (Vec<_>, Vec<_>) = suggested.partition(|path| path.is_in(&current));
+    let kept = spec.keep_also(&[added, known].concat());
+    kept.map_err(|error| refusal(&error.to_string()))?;
+    if spec.keep.iter().any(|path| !path.is_in(&current)) {
+        check_hearts(api).await?;
+    }
+    new.retain(|path| !path.is_in(&spec.keep));
+    if new.is_empty() {
+        return Ok(None);
+    }
+    let obstacle = match obstacle {
+        None if !older_hearts(api).await?.is_empty() => Some(NOT_UPGRADED),
+        obstacle => obstacle,
+    };
+    let paths = keep::in_words(&new);
+    let message = if let Some(obstacle) = obstacle {
+        format!("not keeping {paths}, because {obstacle}; `pm keep` overrides this")
+    } else {
+        let kept = spec.keep_also(&new);
+        kept.map_err(|error| refusal(&error.to_string()))?;
+        format!(
+            "keeping {paths} from now on, so later versions do not replace the files there: {}",
+            keep::COST
+        )
+    };
+    Ok(Some(Notice {
+        line: 1,
+        path: keep::KEY.to_owned(),
+        message,
+    }))
+}
+
+const NOT_UPGRADED: &str = "some nodes run an older `pm`";
+
+/// Why an application should not begin to keep paths that no user asked for.
+fn obstacle(
+    state: &State,
+    application: Option<&Application>,
+    spec: &VersionSpec,
+) -> Option<&'static str> {
+    let is_database = |one: &ServiceSpec| {
+        let id = application.map(|application| application.id);
+        let kind = state.kind_of(id.unwrap_or_default(), one);
+        let plugin = kind.as_ref().unwrap_or(&one.plugin).as_str();
+        let shared = service::server(plugin).map_or(plugin, |server| server.shared);
+        [POSTGRES, MYSQL].contains(&shared)
+    };
+    let has_url = |application: &Application| {
+        let mut names = application.settings().all.keys();
+        names.any(|name| name.as_str() == "DATABASE_URL")
+    };
+    if state.protocol() < ProtocolVersion::THIRD {
+        Some(NOT_UPGRADED)
+    } else if spec.services.iter().any(is_database) || application.is_some_and(has_url) {
+        Some("the application has a database")
+    } else if application.is_some_and(|one| state.nodes_of_writers(one).len() > 1) {
+        Some("the application runs on several machines")
+    } else {
+        None
+    }
+}
