@@ -251,8 +251,7 @@ impl Shared {
         if let Some(cache) = &cache {
             cache.show(&mut environment, home.is_some());
         }
-        let cached = cache.iter().map(Cache::mounts);
-        let others = shared_directories::mounts(shared).chain(cached);
+        let others = shared_directories::mounts(shared).chain(cache.iter().map(Cache::mounts));
         let sandbox = home.map(|home| {
             self.planner.plan(SandboxInputs {
                 application: assigned.subject.application_id,
