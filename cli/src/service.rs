@@ -18,6 +18,7 @@ mod restore;
 mod store;
 mod transfer;
 mod tunnel;
+mod upgrade;
 mod upload;
 
 use std::io::{self, IsTerminal as _};
@@ -82,6 +83,10 @@ pub(crate) enum ServiceVerb {
     ///
     /// The service is down while it is copied.
     Move(moving::MoveArguments),
+    /// Upgrade a managed PostgreSQL to the newest major version on its node.
+    ///
+    /// The new version is tried on a copy, while the service is down. The old data is kept for a week.
+    Upgrade(upgrade::UpgradeArguments),
     /// Choose where backups are kept: on the pacemakers, or in an S3 bucket.
     ///
     /// The bucket's secret key is asked for.
@@ -140,6 +145,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> Result<(
         ServiceVerb::Detach(arguments) => change::detach(connection, arguments).await,
         ServiceVerb::Delete(arguments) => change::delete(connection, arguments).await,
         ServiceVerb::Move(arguments) => moving::run(connection, arguments).await,
+        ServiceVerb::Upgrade(arguments) => upgrade::run(connection, arguments).await,
         ServiceVerb::Store(arguments) => store::run(connection, arguments).await,
         ServiceVerb::Rotate(target) => change::rotate(connection, target).await,
         ServiceVerb::Client(_) => unreachable!("it needs no connection"),

@@ -31,6 +31,7 @@ pub mod sessions;
 pub mod settings;
 pub mod statistics;
 pub mod tokens;
+pub mod upgrades;
 pub mod why;
 pub mod workspaces;
 

@@ -324,6 +324,9 @@ pub struct ServiceSpec {
     /// Variables made from its credentials: `{url}` is replaced by the credential `url`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub env: BTreeMap<String, String>,
+    /// Extensions of PostgreSQL that the platform creates in the database.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extensions: Vec<String>,
 }
 
 impl ServiceSpec {

@@ -333,6 +333,9 @@ pub struct HeartReport {
     /// How applications are isolated; none if the heart does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub isolation: Option<Isolation>,
+    /// The programs that its managed servers need, but that are no longer installed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_programs: Vec<MissingProgram>,
     /// The heart's protocol version.
     #[serde(
         rename = "release",
@@ -340,6 +343,16 @@ pub struct HeartReport {
         skip_serializing_if = "ProtocolVersion::is_first"
     )]
     pub protocol: ProtocolVersion,
+}
+
+/// The program of a managed server, if it is missing on the server's node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MissingProgram {
+    /// The application that represents the server.
+    pub server: ApplicationId,
+    /// The major version that its data needs; omitted if any will do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub major: Option<u32>,
 }
 
 /// The state of an instance, as reported by its heart.

@@ -103,6 +103,7 @@ mod tests {
             env: env
                 .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
                 .collect(),
+            extensions: Vec::new(),
         }
     }
 

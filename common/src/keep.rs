@@ -222,6 +222,7 @@ fn service() -> ServiceSpec {
         plugin: PluginName::parse(FILESYSTEM).expect("the name is valid"),
         parameters: Hidden::default(),
         env: BTreeMap::new(),
+        extensions: Vec::new(),
     }
 }
 

@@ -17,6 +17,7 @@ pub mod service;
 mod check;
 mod cross;
 mod excerpt;
+pub mod extensions;
 mod fault;
 mod format;
 mod limits;

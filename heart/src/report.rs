@@ -19,9 +19,11 @@ use tokio::time::MissedTickBehavior;
 
 use crate::contact::{REMOVED_PAUSE, Talking, node_ttl};
 use crate::crash_point::CrashPoint;
+use crate::execute::Assignments;
 use crate::keep_lease::LeaseKeeper;
 use crate::metrics::Metrics;
 use crate::sandbox::Usages;
+use crate::server::watch_programs;
 use crate::snapshot::Snapshot;
 
 /// How long to wait for the acknowledgment of a report before posting a newer one. This lets the client try each of
@@ -43,6 +45,8 @@ pub(crate) struct Reporter {
     pub(crate) usages: watch::Receiver<Arc<Usages>>,
     /// How this node isolates applications.
     pub(crate) isolation: Isolation,
+    /// Names the managed servers whose programs are watched.
+    pub(crate) assignments: Assignments,
 }
 
 impl Reporter {
@@ -53,6 +57,7 @@ impl Reporter {
         let mut beat = tokio::time::interval(REPORT_INTERVAL.duration());
         beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut is_heard = true;
+        let missing = watch_programs(self.assignments.clone(), self.talking.directories.clone());
         loop {
             tokio::select! {
                 () = self.talking.shutdown.cancelled() => return,
@@ -67,11 +72,8 @@ impl Reporter {
             sequence += 1;
             let mut snapshot = self.snapshot.borrow_and_update().clone();
             let usages = Arc::clone(&self.usages.borrow_and_update());
-            for instance in snapshot
-                .instances
-                .iter_mut()
-                .filter(|one| one.pid.is_some())
-            {
+            let instances = snapshot.instances.iter_mut();
+            for instance in instances.filter(|one| one.pid.is_some()) {
                 instance.usage = usages.get(&instance.id).cloned();
             }
             let has_process = snapshot.instances.iter().any(|one| one.pid.is_some());
@@ -92,6 +94,7 @@ impl Reporter {
                     builds: snapshot.builds,
                     load: load::read(self.talking.directories.root()),
                     isolation: Some(self.isolation.clone()),
+                    missing_programs: missing.borrow().clone(),
                     protocol: ProtocolVersion::THIS,
                 }),
                 router: None,

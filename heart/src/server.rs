@@ -6,10 +6,15 @@
 //! ```
 //! Each kind of server has a file here, which says how to find and start its programs. The administrator's password
 //! comes in a variable, and is passed on without appearing in arguments or files.
+//!
+//! To read how PostgreSQL changes its major version, read `upgrade`, then `conversion`.
 
+mod conversion;
 mod mariadb;
+mod missing;
 mod postgres;
 mod redis;
+mod upgrade;
 
 use std::env;
 use std::fs::{self, File};
@@ -25,6 +30,8 @@ use rustix::io::{FdFlags, fcntl_setfd};
 use serde_json::Value;
 
 use crate::runtime::Language;
+
+pub(crate) use self::missing::watch_programs;
 
 /// The argument that makes the server listen only on this machine.
 pub(crate) const LOCAL: &str = "local";
@@ -66,12 +73,22 @@ struct ServerSettings {
     memory: u64,
 }
 
-/// Executes the server that the arguments name.
+/// Executes the server that the arguments name, or runs a task on its data.
 #[must_use]
 pub fn main() -> ExitCode {
-    let Err(error) = start();
+    let why = if env::args_os().nth(2).is_some_and(|word| word == "task") {
+        let words = env::args_os().skip(3);
+        let words: Vec<String> = words.map(|word| word.display().to_string()).collect();
+        match upgrade::run(&words) {
+            Ok(()) => return ExitCode::SUCCESS,
+            Err(error) => error.to_string(),
+        }
+    } else {
+        let Err(error) = start();
+        format!("could not start the server: {error}")
+    };
     // If stderr is closed, there is still the exit code.
-    writeln!(io::stderr(), "could not start the server: {error}").unwrap_or_default();
+    writeln!(io::stderr(), "{why}").unwrap_or_default();
     ExitCode::FAILURE
 }
 
@@ -85,8 +102,9 @@ fn start() -> Result<std::convert::Infallible, io::Error> {
     let kind = KINDS.iter().find(|known| kind == known.runtime);
     let kind = kind.ok_or_else(usage)?;
     let is_local = words.next().is_some_and(|word| word == LOCAL);
-    let order = ServerSettings::from_environment(program.into(), is_local)?;
-    let lock = lock(&order.data)?;
+    let port = variable("PORT")?.parse().map_err(io::Error::other)?;
+    let order = ServerSettings::from_environment(program.into(), port, is_local)?;
+    let lock = lock(&order.data, FlockOperation::NonBlockingLockExclusive)?;
     let mut command = (kind.command)(&order)?;
     let error = command
         .env_remove(PASSWORD)
@@ -98,30 +116,30 @@ fn start() -> Result<std::convert::Infallible, io::Error> {
 }
 
 /// Takes a lock that this process and all its descendants hold.
-fn lock(data: &Path) -> io::Result<File> {
+fn lock(data: &Path, operation: FlockOperation) -> io::Result<File> {
     let lock = File::create(data.join("lock"))?;
-    flock(&lock, FlockOperation::NonBlockingLockExclusive)
-        .map_err(|_| io::Error::other("another server still uses its data"))?;
+    flock(&lock, operation)
+        .map_err(|_| io::Error::other("another server or an upgrade still uses its data"))?;
     fcntl_setfd(&lock, FdFlags::empty())?;
     Ok(lock)
 }
 
+fn variable(name: &str) -> io::Result<String> {
+    env::var(name).map_err(|_| io::Error::other(format!("the variable {name} is not set")))
+}
+
 impl ServerSettings {
-    fn from_environment(program: PathBuf, is_local: bool) -> io::Result<Self> {
-        let variable = |name: &str| {
-            env::var(name).map_err(|_| io::Error::other(format!("the variable {name} is not set")))
-        };
+    fn from_environment(program: PathBuf, port: u16, is_local: bool) -> io::Result<Self> {
         let services: Value = serde_json::from_str(&variable("PM_SERVICES")?)?;
         let data = services[DATA]["directory"].as_str();
         let data =
             data.ok_or_else(|| io::Error::other("PM_SERVICES has no directory for its data"))?;
-        let port = variable("PORT")?;
         let machine = rustix::system::sysinfo();
         let total = u64::from(machine.mem_unit) * machine.totalram;
         Ok(Self {
             program,
             data: data.into(),
-            port: port.parse().map_err(io::Error::other)?,
+            port,
             is_local,
             password: Secret::new(variable(PASSWORD)?),
             memory: (total / MEMORY_PART).clamp(MEMORY_MIN_BYTES, MEMORY_MAX_BYTES),

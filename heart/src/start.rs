@@ -225,6 +225,7 @@ impl Observations {
             lease: lease.map(LeaseKeeper::new),
             usages: self.usages.clone(),
             isolation: planner.isolation(),
+            assignments: self.assignments.clone(),
         }
     }
 

@@ -19,6 +19,7 @@ mod gzip;
 mod restore;
 mod storage;
 mod test_restore;
+mod upgrade;
 mod upkeep;
 
 use std::io;
@@ -45,6 +46,7 @@ use self::client::output;
 use self::gzip::packed;
 pub(crate) use self::storage::read;
 pub(crate) use self::test_restore::TestRestores;
+pub(crate) use self::upgrade::{OldDataDeletions, Upgrades};
 pub(crate) use self::upkeep::{Discards, Upkeep};
 
 /// Attempts at an order before it fails: nodes and servers may be unavailable for a moment.

@@ -44,6 +44,7 @@ mod settings;
 mod statistics;
 mod table;
 mod tokens;
+mod upgrades;
 mod user_tokens;
 mod visitor;
 mod watch;

@@ -223,6 +223,7 @@ pub(crate) async fn check(name: &PluginName, offer: Offer, means: &Means) -> Che
             plugin: name.clone(),
             parameters: Hidden::default(),
             env: BTreeMap::new(),
+            extensions: Vec::new(),
         },
         password: 0,
         offer: Some(offer),

@@ -144,6 +144,9 @@ fn in_words(application: &ApplicationView, shown: &Shown) -> String {
             "server   {server}, which the cluster runs (`pm logs {typed}`)"
         ));
     }
+    if let Some(upgrade) = &service.upgraded {
+        lines.push(format!("version  {}", super::upgrade::in_words(upgrade)));
+    }
     if let Some(size) = size {
         lines.push(format!("size     {}", bytes(*size)));
     }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backups::TestRestore;
 use super::services::{BackupPlan, BackupView, EndedOrder, FailingBackup, OrderView};
+use super::upgrades::UpgradeView;
 use super::{Endpoint, FailingCron, Json, NoQuery};
 use crate::assignment::Usage;
 use crate::digest::Digest;
@@ -284,6 +285,9 @@ pub struct ServiceView {
     /// The last test restore, and before it the last full one that succeeded, if that is another.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tests: Vec<TestRestore>,
+    /// The last upgrade of its managed server, as long as the old data is kept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgraded: Option<UpgradeView>,
 }
 
 impl ServiceView {

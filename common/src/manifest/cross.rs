@@ -78,6 +78,7 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
         let path = Path::root().key("services").index(index).key("name");
         service_names.claim(service.get("name"), &path, str::to_owned, faults);
         check_directory(service, &path, faults);
+        check_extensions(service, index, faults);
     }
 }
 
@@ -155,6 +156,19 @@ fn check_directory(node: &Node, path: &Path, faults: &mut Faults) {
     {
         let message = "it becomes the name of a directory, so it cannot be `.` or `..`";
         faults.push(name.place, path, message);
+    }
+}
+
+/// Only PostgreSQL has extensions. What the name of an offer stands for is not known here.
+fn check_extensions(node: &Node, index: usize, faults: &mut Faults) {
+    if let Some(extensions) = node.entry("extensions")
+        && let Some(plugin) = node.get("plugin").and_then(Node::text)
+        && service::names().any(|name| name == plugin)
+        && service::server(plugin).is_none_or(|server| server.shared != service::POSTGRES)
+    {
+        let path = Path::root().key("services").index(index).key("extensions");
+        let message = "only a PostgreSQL database has extensions";
+        faults.push(extensions.place, &path, message);
     }
 }
 

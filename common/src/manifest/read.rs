@@ -283,6 +283,7 @@ fn service(node: &Node) -> Read<ServiceSpec> {
                 .map_or_else(|| Ok(BTreeMap::new()), free_map)?,
         ),
         env: variables(node)?,
+        extensions: items(node, "extensions").map(text).collect::<Read<_>>()?,
     })
 }
 

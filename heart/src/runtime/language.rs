@@ -79,6 +79,11 @@ impl Version {
         })
     }
 
+    /// The first number.
+    pub(crate) fn major(&self) -> u32 {
+        self.0.first().copied().unwrap_or_default()
+    }
+
     /// What a manifest may request: `3`, `3.11` and `3.11.7`.
     fn prefixes(&self) -> impl Iterator<Item = Self> {
         (1..=self.0.len()).map(|length| Self(self.0[..length].to_vec()))

@@ -1,16 +1,17 @@
 //! PostgreSQL.
 
-use std::fs;
-use std::io::{self, Write as _};
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use common::manifest::service::ADMINISTRATOR;
 use host::{create_private, remove_if_present};
 use rcgen::{CertificateParams, KeyPair};
+use rustix::fs::{Mode, OFlags, open};
 
 use super::{ServerKind, ServerSettings, input, run};
-use crate::runtime::Language;
+use crate::runtime::{Installed, Language};
 
 /// Runs in the major version that created the data.
 pub(super) const POSTGRES: ServerKind = ServerKind {
@@ -28,30 +29,27 @@ pub(super) const POSTGRES: ServerKind = ServerKind {
     command,
 };
 
+/// The name of the live data directory.
+pub(super) const LIVE: &str = "postgres";
 /// The file that contains the major version of the data.
 const VERSION: &str = "PG_VERSION";
+/// More than a number and a line break.
+const VERSION_MAX_BYTES: u64 = 16;
 /// Access rules: all users from all addresses, with a password.
 const ACCESS: &str = "host all all all scram-sha-256\n";
 
 fn command(order: &ServerSettings) -> io::Result<Command> {
-    let data = order.directory("postgres", |data| {
-        let mut init = Command::new(order.program.with_file_name("initdb"));
-        init.arg("--pgdata").arg(data);
-        init.args([
-            "--username",
-            ADMINISTRATOR,
-            "--encoding=UTF8",
-            "--auth=scram-sha-256",
-        ]);
-        init.args([
-            "--pwfile=/dev/stdin",
-            "--data-checksums",
-            "--no-instructions",
-        ]);
-        run(init.stdin(input(order.password.reveal())?))
+    remove_partial_copies(&order.data)?;
+    let data = order.directory(LIVE, |data| {
+        // The agent's list of programs may be older than the last `apt-get`.
+        let newest = newest()?;
+        let mut init = initdb(&newest.program, data, order)?;
+        if has_icu(&newest) {
+            init.args(["--locale-provider=icu", "--icu-locale=und"]);
+        }
+        run(&mut init)
     })?;
-    let version = fs::read_to_string(data.join(VERSION))?;
-    let program = of_version(&order.program, version.trim())?;
+    let program = of_version(major_of_data(&data)?)?;
     // We hold the lock, so no server uses the data: this file was left by a power cut.
     remove_if_present(&data.join("postmaster.pid"))?;
     let access = order.data.join("access.conf");
@@ -84,11 +82,7 @@ fn command(order: &ServerSettings) -> io::Result<Command> {
 /// Settings for clients that require TLS, such as applications from Heroku; none if the program was built without it.
 /// The certificate is self-signed, and clients do not check it.
 fn encryption(program: &Path, place: &Path) -> io::Result<Vec<String>> {
-    let asked = Command::new(program.with_file_name("pg_config"))
-        .arg("--configure")
-        .output();
-    let configured = asked.map(|asked| String::from_utf8_lossy(&asked.stdout).into_owned());
-    if !configured.is_ok_and(|words| words.contains("openssl")) {
+    if !build_options(program).contains("openssl") {
         return Ok(Vec::new());
     }
     // Created again at each start, because a power cut may have left incomplete files.
@@ -105,17 +99,70 @@ fn encryption(program: &Path, place: &Path) -> io::Result<Vec<String>> {
     ])
 }
 
+/// The command that creates a data directory.
+pub(super) fn initdb(program: &Path, data: &Path, order: &ServerSettings) -> io::Result<Command> {
+    let mut init = Command::new(program.with_file_name("initdb"));
+    init.arg("--pgdata").arg(data);
+    init.args(["--username", ADMINISTRATOR, "--encoding=UTF8"]);
+    init.args(["--auth=scram-sha-256", "--pwfile=/dev/stdin"]);
+    init.args(["--data-checksums", "--no-instructions"]);
+    init.stdin(input(order.password.reveal())?);
+    Ok(init)
+}
+
+/// True if a database can sort text alphabetically with ICU, instead of by code point. From version 16 on, builds have
+/// it unless they turn it off.
+fn has_icu(installed: &Installed) -> bool {
+    let options = build_options(&installed.program);
+    match installed.version.major() {
+        ..15 => false,
+        15 => options.contains("--with-icu"),
+        16.. => !options.contains("--without-icu"),
+    }
+}
+
+/// The options with which a program was built; empty if they are unknown.
+fn build_options(program: &Path) -> String {
+    let mut config = Command::new(program.with_file_name("pg_config"));
+    let asked = config.arg("--configure").output();
+    String::from_utf8_lossy(&asked.map(|asked| asked.stdout).unwrap_or_default()).into_owned()
+}
+
+/// Removes the incomplete copies that upgrades have left. The caller must hold the lock.
+pub(super) fn remove_partial_copies(place: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(place)? {
+        let name = entry?.file_name().display().to_string();
+        if name.starts_with(&format!("{LIVE}.")) && name.ends_with(".partial") {
+            remove_if_present(&place.join(name))?;
+        }
+    }
+    Ok(())
+}
+
+/// The major version of a data directory. The agent reads it too, so a pipe or a huge file must do no harm.
+pub(super) fn major_of_data(data: &Path) -> io::Result<u32> {
+    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let file = File::from(open(data.join(VERSION), flags, Mode::empty())?);
+    let text = io::read_to_string(file.take(VERSION_MAX_BYTES))?;
+    let invalid = |_| io::Error::other(format!("{VERSION} does not contain a major version"));
+    text.trim().parse().map_err(invalid)
+}
+
+/// The newest version on this machine.
+pub(super) fn newest() -> io::Result<Installed> {
+    let newest = POSTGRES.programs.installed().pop();
+    newest.ok_or_else(|| io::Error::other("PostgreSQL is not installed on its machine"))
+}
+
 /// The program for data of a major version, because newer programs cannot read older data.
-fn of_version(newest: &Path, version: &str) -> io::Result<PathBuf> {
+pub(super) fn of_version(major: u32) -> io::Result<PathBuf> {
     let mut installed = POSTGRES.programs.installed().into_iter().rev();
-    let is_it = |text: String| text.split('.').next() == Some(version);
-    let found = installed.find(|installed| is_it(installed.version.to_string()));
+    let found = installed.find(|installed| installed.version.major() == major);
     found.map(|installed| installed.program).ok_or_else(|| {
         io::Error::new(
             io::ErrorKind::NotFound,
             format!(
-                "the data needs PostgreSQL {version}, but this node only has {}: install that version too",
-                newest.display()
+                "the data needs PostgreSQL {major}, which is not installed on its machine: run `apt-get install postgresql-{major}` there"
             ),
         )
     })

@@ -24,10 +24,12 @@ pub struct DevOptions {
     pub https: bool,
     /// Hostnames of the cluster and its applications that resolve to this machine. The test must run as root.
     pub hosts: Vec<String>,
+    /// A directory that the cluster sees as `/usr/lib/postgresql`; not together with `hosts`. The test must run as root.
+    pub postgres: Option<PathBuf>,
 }
 
-/// Shell commands that run before `pm`, in a private mount namespace, to make these hostnames resolve.
-const WITH_HOSTS: &str = r#"mount --bind "$0" /etc/hosts && exec "$@""#;
+/// Shell commands that run before `pm`, in a private mount namespace, to replace a file or a directory.
+const WITH_MOUNT: &str = r#"mount --bind "$0" "$1" && shift && exec "$@""#;
 
 impl DevOptions {
     /// The `pm` that runs all commands.
@@ -39,17 +41,22 @@ impl DevOptions {
         let file = directory.join("hosts");
         let line = format!("127.0.0.1 localhost {}\n", self.hosts.join(" "));
         fs::write(&file, line).context("writing a list of hostnames")?;
+        self.with_mount(&file, "/etc/hosts")
+    }
+
+    fn with_mount(&self, source: &Path, target: &str) -> Result<Command> {
         let mut command = Command::new("unshare");
-        command.args(["--mount", "sh", "-c", WITH_HOSTS]);
-        command.arg(file).arg(self.program()?);
+        command.args(["--mount", "sh", "-c", WITH_MOUNT]);
+        command.arg(source).arg(target).arg(self.program()?);
         Ok(command)
     }
 
     /// That program without arguments. Its home directory is in `directory`.
     pub(super) fn command(&self, directory: &Path) -> Result<Command> {
-        let mut command = match self.hosts.is_empty() {
-            true => Command::new(self.program()?),
-            false => self.with_hosts(directory)?,
+        let mut command = match &self.postgres {
+            Some(programs) => self.with_mount(programs, "/usr/lib/postgresql")?,
+            None if self.hosts.is_empty() => Command::new(self.program()?),
+            None => self.with_hosts(directory)?,
         };
         if self.program.is_some() {
             let home = directory.join("home");

@@ -4,6 +4,7 @@ pub(crate) mod backups;
 mod bucket;
 mod dumps;
 mod dying;
+mod extensions;
 pub(crate) mod gate;
 mod heroku;
 mod managed;
@@ -13,6 +14,7 @@ mod redis;
 mod restores;
 pub(crate) mod servers;
 mod storage;
+mod upgrades;
 pub(crate) mod writer;
 
 use std::fs;

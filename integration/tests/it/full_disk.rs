@@ -31,13 +31,13 @@ const DISK_WITH_DATABASE: &str = "size=400m";
 const ACKNOWLEDGED: usize = 20;
 
 /// A small file system in place of a directory.
-struct SmallDisk {
+pub(crate) struct SmallDisk {
     path: PathBuf,
 }
 
 impl SmallDisk {
     /// Moves what is in `path` to a small disk there; `None` where only root may.
-    fn replace(path: &Path, size: &str) -> Result<Option<Self>> {
+    pub(crate) fn replace(path: &Path, size: &str) -> Result<Option<Self>> {
         if !nix::unistd::geteuid().is_root() {
             println!("SKIPPED: mounting a small disk needs root");
             return Ok(None);
@@ -65,7 +65,7 @@ impl SmallDisk {
         Ok(Some(disk))
     }
 
-    fn ballast(&self) -> PathBuf {
+    pub(crate) fn ballast(&self) -> PathBuf {
         self.path.join("ballast")
     }
 
@@ -77,7 +77,7 @@ impl SmallDisk {
     }
 
     /// Leaves no room.
-    fn fill(&self) -> Result<()> {
+    pub(crate) fn fill(&self) -> Result<()> {
         let mut file = std::fs::File::options().append(true).open(self.ballast())?;
         while file.write_all(&[0; 4096]).is_ok() {}
         Ok(())

@@ -83,11 +83,13 @@ commands! {
     services::final_backups { ExpireFinalBackups }
     services::moves { MoveFiles }
     services::offers { ChangeOffer }
+    services::old_data { DeleteOldData, NoteOldDataDeleted }
     services::renewal { RenewServices }
     services::replaced { DeleteBackup }
     services::servers { MakeServer, RemoveServer }
     services::test_restores { NoteTestRestore }
     services::transfer { NoteTransfer }
+    services::upgrades { UpgradeServer, NoteUpgrade }
     services::uploads { AddUpload }
 }
 

@@ -15,3 +15,4 @@ pub mod people;
 pub mod repositories;
 pub mod services;
 pub mod settings;
+pub mod upgrades;

@@ -19,12 +19,15 @@ pub(crate) mod final_backups;
 pub(crate) mod moves;
 mod nightly;
 pub(crate) mod offers;
+pub(crate) mod old_data;
+mod programs;
 pub(crate) mod renewal;
 pub(crate) mod replaced;
 pub(crate) mod servers;
 mod shared_directories;
 pub(crate) mod test_restores;
 pub(crate) mod transfer;
+pub(crate) mod upgrades;
 pub(crate) mod uploads;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,6 +56,7 @@ pub use self::moves::Arrival;
 pub use self::nightly::{NO_ROOM, NightlyUsage};
 pub use self::servers::{Source, Standing};
 pub use self::test_restores::DueTest;
+pub use self::upgrades::UpgradeOutcome;
 
 /// The work of providers for a job that waits for it.
 #[derive(Clone, Debug, PartialEq)]

@@ -81,6 +81,8 @@ async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
     };
     let unreachable = api.replica.read(|state| state.reach_in_words(&sightings));
     status.problems.extend(unreachable);
+    let of_programs = |state: &pacemaker_core::State| state.problems_of_programs(&sightings);
+    status.problems.extend(api.replica.read(of_programs));
     Ok(status)
 }
 

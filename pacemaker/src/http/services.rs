@@ -260,9 +260,18 @@ async fn move_to(
         node: call.body.node,
     });
     api.propose(call.key.once(command)).await?;
+    last_order_of_files(&api, application, &service)
+}
+
+/// The last accepted order of the application that has the files of a service.
+pub(super) fn last_order_of_files(
+    api: &Api,
+    application: ApplicationId,
+    service: &ServiceName,
+) -> ApiResult<OrderAccepted> {
     let accepted = api.replica.read(|state| {
         let application = state.applications().get(&application)?;
-        let (owner, name) = state.owner_of_files(application, &service).ok()?;
+        let (owner, name) = state.owner_of_files(application, service).ok()?;
         Some(OrderAccepted {
             order: owner.backups.get(name)?.orders,
             at: Some(Origin {
@@ -317,6 +326,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, ServiceRequest>) -> ApiResul
             plugin,
             parameters: Hidden::default(),
             env: BTreeMap::new(),
+            extensions: Vec::new(),
         },
     });
     let job = match api.propose(call.key.once(command)).await? {
@@ -348,6 +358,7 @@ async fn attach(
         plugin,
         parameters: Hidden::default(),
         env: BTreeMap::new(),
+        extensions: Vec::new(),
     };
     let attached = Some((service, of));
     change_attached(&api, call.key, (application, name), attached).await

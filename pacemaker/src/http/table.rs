@@ -5,7 +5,7 @@ use crate::http::{
     applications, backups, buckets, certificates, changes, clocks, cluster, crons, domains, git,
     hostnames, imports, jobs, join, keep, nodes, offers, packages, people, replicas, reports,
     repositories, routes, runs, runtimes, services, sessions, settings, statistics, tokens,
-    user_tokens, why, workspaces,
+    upgrades, user_tokens, why, workspaces,
 };
 
 /// All endpoints.
@@ -37,6 +37,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         services::endpoints,
         backups::endpoints,
         imports::endpoints,
+        upgrades::endpoints,
         buckets::endpoints,
         settings::endpoints,
         statistics::endpoints,

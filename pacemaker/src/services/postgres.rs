@@ -1,6 +1,7 @@
 //! `paasmaker.service.postgres`: a database and its owner on a PostgreSQL server.
 
 mod beside;
+mod extensions;
 
 use std::io;
 
@@ -30,6 +31,7 @@ impl Provider for Postgres {
         make(&client, &account)
             .await
             .map_err(|error| said(&error))?;
+        extensions::create(&order, &account.name).await?;
         Ok(account.credentials("pgsql", "postgres"))
     }
 

@@ -6,6 +6,7 @@
 
 mod completeness;
 mod databases;
+mod extensions;
 mod lexer;
 pub(super) mod mysql;
 pub(super) mod postgres;

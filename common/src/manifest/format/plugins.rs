@@ -1,5 +1,6 @@
 //! The plugins that a manifest may name, and their parameters.
 
+use super::super::extensions::EXTENSIONS;
 use super::super::rule;
 use super::super::runtime::RUNTIMES;
 use super::super::service::SERVICES;
@@ -121,7 +122,18 @@ static SERVICE_TABLE: Table = Table {
             "Environment variables made from its credentials, such as DATABASE_URL: \"{url}\".",
             Shape::Variables,
         ),
+        Key::optional(
+            "extensions",
+            "Extensions of PostgreSQL that the cluster creates in the database.",
+            Shape::List(&EXTENSION_NAMES),
+        ),
     ],
+};
+
+static EXTENSION_NAMES: List = List {
+    of: Shape::Word(EXTENSIONS),
+    least: 0,
+    most: EXTENSIONS.len(),
 };
 
 static SCRIPT_PARAMETERS: Table = Table {

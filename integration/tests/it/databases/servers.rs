@@ -137,7 +137,7 @@ pub(crate) async fn offer(
 }
 
 /// Where the newest PostgreSQL is.
-fn postgres_programs() -> Option<PathBuf> {
+pub(super) fn postgres_programs() -> Option<PathBuf> {
     let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten();
     let programs = versions.flatten().map(|version| version.path().join("bin"));
     programs.filter(|path| path.join("postgres").exists()).max()

@@ -35,7 +35,15 @@ pub(super) fn needs_of_version(spec: &VersionSpec) -> Option<Feature> {
     let of_version = of_version.map(|(is_used, what)| is_used.then_some(Feature::second(what)));
     let of_types = instance_types.iter().map(needs_of_instance_type);
     let of_keep = (!keep.is_empty()).then_some(super::keep::KEEP);
-    Feature::newest(of_types.chain(of_version).chain([of_keep]))
+    let of_services = services.iter().map(|service| {
+        (!service.extensions.is_empty()).then_some(Feature::third("`extensions` of services"))
+    });
+    Feature::newest(
+        of_types
+            .chain(of_services)
+            .chain(of_version)
+            .chain([of_keep]),
+    )
 }
 
 fn needs_of_instance_type(spec: &InstanceTypeSpec) -> Option<Feature> {

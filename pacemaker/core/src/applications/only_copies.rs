@@ -83,7 +83,7 @@ impl State {
     }
 
     /// Describes the content of a directory by the service that its users know.
-    pub(super) fn stored_data(
+    pub(crate) fn stored_data(
         &self,
         owner: &Application,
         directory: &ServiceName,

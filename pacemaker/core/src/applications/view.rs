@@ -183,6 +183,7 @@ impl State {
                     None => self.loss_of(application, &service.name),
                 },
                 server: server.map(|server| server.name.clone()),
+                upgraded: server.and_then(|server| Some(server.last_upgrade()?.1)),
                 of: application.borrowed.get(&service.name).and_then(|origin| {
                     let other = self.applications.get(&origin.application)?;
                     (service.plugin.as_str() == ATTACHED).then(|| other.name.clone())

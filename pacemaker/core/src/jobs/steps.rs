@@ -327,6 +327,7 @@ mod tests {
             plugin: PluginName::parse("example.database").unwrap(),
             parameters: Hidden::default(),
             env: BTreeMap::new(),
+            extensions: Vec::new(),
         }];
         let full = steps_of_deployment(&spec, true, ProtocolVersion::SECOND);
         assert!(full.starts_with(&[StepName::Services, StepName::Prepare]));

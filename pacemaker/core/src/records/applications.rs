@@ -24,6 +24,7 @@ use crate::records::crons::CronRecord;
 use crate::records::repositories::Repository;
 use crate::records::services::{Rotation, Serves};
 use crate::records::settings::Value;
+use crate::records::upgrades::{OldServerData, Upgrade};
 
 /// The number of origins that are kept per application: enough for the forks, mirrors and checkouts of a company.
 const ORIGINS_MAX: usize = 16;
@@ -82,7 +83,7 @@ pub struct Application {
     /// The node with the directories that its versions write to. None until one was placed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_node: Option<NodeId>,
-    /// True while these directories move to another node, and nothing of the application runs.
+    /// True while these directories move to another node or are upgraded, and nothing of the application runs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_held: bool,
     /// True once a version that writes to them has run.
@@ -101,6 +102,12 @@ pub struct Application {
     /// The service that it is the managed server of, if it is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub serves: Option<Serves>,
+    /// The upgrade of this managed server that is in progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<Box<Upgrade>>,
+    /// The data that upgrades of this managed server have replaced, newest last.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub old_data: Vec<OldServerData>,
     /// The managed servers of its services.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub servers: BTreeMap<ServiceName, ApplicationId>,
@@ -260,6 +267,8 @@ impl Application {
             settings: Settings::default(),
             repository: None,
             serves: None,
+            upgrade: None,
+            old_data: Vec::new(),
             servers: BTreeMap::new(),
             backups: BTreeMap::new(),
             rotations: BTreeMap::new(),

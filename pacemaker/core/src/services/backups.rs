@@ -376,8 +376,9 @@ impl State {
         if !self.is_moving(application, service) {
             return Ok(());
         }
-        let why =
-            format!("`{service}` is being moved to another machine: wait until it has finished");
+        let why = format!(
+            "`{service}` is being moved to another machine or upgraded: wait until it has finished"
+        );
         Err(reject(RejectionCode::Busy, why))
     }
 

@@ -72,12 +72,10 @@ impl LogCommand for MoveFiles {
         check_busy(owner)?;
         state.check_not_lost(application, &self.service)?;
         let refuse = |why: String| Err(reject(RejectionCode::Invalid, why));
-        if owner
-            .backups
-            .values()
-            .any(|backups| backups.wanted.is_some())
-        {
-            let why = format!("`{}` is being backed up, restored or moved", owner.name);
+        let mut orders = owner.backups.values();
+        if owner.upgrade.is_some() || orders.any(|backups| backups.wanted.is_some()) {
+            let name = &owner.name;
+            let why = format!("`{name}` is being backed up, restored, moved or upgraded");
             return Err(reject(RejectionCode::Busy, why));
         }
         let Some((from, version)) = owner.data_node.zip(owner.current_version()) else {
@@ -168,7 +166,7 @@ impl State {
         Some((node, self.node_in_words(node)))
     }
 
-    /// True while the files of a service, or of its server, are moving to another node.
+    /// True while the files of a service, or of its server, are moving to another node or being upgraded.
     pub(super) fn is_moving(&self, application: &Application, service: &ServiceName) -> bool {
         let server = self.server_of(application.id, service);
         application.is_held || server.is_some_and(|server| server.is_held)

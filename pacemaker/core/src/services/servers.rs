@@ -418,6 +418,7 @@ fn spec(server: &Server, name: ApplicationName) -> Result<VersionSpec, NameError
             plugin: PluginName::parse(FILESYSTEM)?,
             parameters: Hidden::default(),
             env: std::collections::BTreeMap::new(),
+            extensions: Vec::new(),
         }],
     })
 }

@@ -166,6 +166,9 @@ impl State {
             backups.is_some_and(|backups| backups.wanted.is_none())
                 && !self.is_being_deleted(application)
                 && !self.is_moving(application, service)
+                && self
+                    .server_of(id, service)
+                    .is_none_or(|server| server.upgrade.is_none())
                 && self.can_back_up(id, service)
         })
     }

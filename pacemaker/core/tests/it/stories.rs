@@ -28,6 +28,7 @@ mod services;
 mod settings;
 mod shared_directories;
 mod switchovers;
+mod upgrades;
 mod workers;
 
 use common::api::VersionState;

@@ -7,7 +7,7 @@ use common::api::tokens::CreateToken;
 use common::api::{
     applications, backups, buckets, certificates, changes, cluster, crons, domains, git, imports,
     instances, jobs, nodes, offers, packages, people, repositories, routes, runs, runtimes,
-    services, sessions, settings, statistics, tokens, why, workspaces,
+    services, sessions, settings, statistics, tokens, upgrades, why, workspaces,
 };
 use common::digest::Digest;
 use common::id::{NodeId, WorkspaceStub};
@@ -124,6 +124,8 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("get", services::EXPORT.path, User(Developer)),
     ("post", services::IMPORT.path, User(Developer)),
     ("post", services::MOVE.path, User(Operator)),
+    ("post", upgrades::UPGRADE.path, User(Operator)),
+    ("delete", upgrades::DELETE_OLD_DATA.path, User(Operator)),
     ("post", services::ROTATE.path, User(Developer)),
     ("post", services::ADD.path, Anywhere(Developer)),
     ("put", services::ATTACH.path, User(Developer)),

@@ -3,14 +3,18 @@
 
 use std::collections::HashSet;
 
+use super::extensions::Extensions;
 use super::lexer::Dialect;
 use super::script::StatementEnd;
 use super::statement::Statement;
 use super::{BEGIN, Decision, Rules};
 
-/// A query for the settings that the server knows, and for the tables of extensions that the application may not write
-/// to.
+/// A query for the settings that the server knows, for the extensions that are installed or that the application may
+/// create, and for the tables of extensions that it may not write to.
 pub(crate) const FACTS: &str = "SELECT 'setting ' || lower(name) FROM pg_settings UNION ALL \
+    SELECT 'extension ' || name || ' ' || coalesce(extnamespace::regnamespace::text, '') \
+    FROM pg_available_extension_versions v LEFT JOIN pg_extension ON extname = name \
+    WHERE extname IS NOT NULL OR NOT superuser OR to_jsonb(v) ->> 'trusted' = 'true' UNION ALL \
     SELECT 'table ' || format('%I.%I', nspname, relname) FROM pg_depend \
     JOIN pg_class c ON classid = 'pg_class'::regclass AND objid = c.oid JOIN pg_namespace n ON n.oid = relnamespace \
     WHERE deptype = 'e' AND relkind = 'r' AND NOT has_table_privilege(c.oid, 'INSERT')";
@@ -108,6 +112,7 @@ pub(crate) struct Postgres {
     read_only: HashSet<String>,
     /// Statements about accounts that were left out.
     accounts: usize,
+    extensions: Extensions,
 }
 
 impl Postgres {
@@ -121,6 +126,7 @@ impl Postgres {
             settings: of("setting "),
             read_only: of("table "),
             accounts: 0,
+            extensions: Extensions::new(facts),
         }
     }
 
@@ -146,6 +152,7 @@ impl Rules for Postgres {
     fn judge(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String> {
         let is_one_of = |list: &[&str]| list.iter().any(|begin| head.starts_with(begin));
         if is_one_of(OPTIONAL) {
+            self.extensions.see(head);
             return Ok(if_possible(statement));
         }
         if is_one_of(ACCOUNTS) || head.starts_with("ALTER ") && changes_owner(statement) {
@@ -199,6 +206,10 @@ impl Rules for Postgres {
     }
 
     fn explain(&self, reason: &str) -> Option<String> {
+        let advice = &self.extensions.advice;
+        if !advice.is_empty() && reason.contains("does not exist") {
+            return Some(advice.join("\n"));
+        }
         let is_taken = reason.contains("pg_largeobject_metadata_oid_index");
         is_taken.then(|| {
             "the database already has a large object with the same number. To replace it, make the dump again with \
@@ -208,14 +219,16 @@ impl Rules for Postgres {
     }
 
     fn notes(&self) -> Vec<String> {
+        let mut notes = self.extensions.advice.clone();
         let accounts = match self.accounts {
-            0 => return Vec::new(),
+            0 => return notes,
             1 => "1 statement".to_owned(),
             several => format!("{several} statements"),
         };
-        vec![format!(
+        notes.push(format!(
             "left out {accounts} about owners and rights: everything belongs to the application"
-        )]
+        ));
+        notes
     }
 }
 

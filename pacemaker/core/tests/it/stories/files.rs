@@ -32,6 +32,7 @@ pub(super) fn with_files() -> VersionSpec {
             plugin: PluginName::parse(FILESYSTEM).unwrap(),
             parameters: Hidden::default(),
             env: BTreeMap::new(),
+            extensions: Vec::new(),
         }],
         ..version_spec("hello", types.to_vec())
     }

@@ -24,10 +24,10 @@ use crate::world::{Behaviour, World};
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::settings::Sealed;
 
-const SHOP: ApplicationId = ApplicationId(1);
+pub(super) const SHOP: ApplicationId = ApplicationId(1);
 
 /// An application with one service, on its way to three nodes that can run it and its server.
-fn shop(seed: u64, plugin: &str) -> (World, VersionSpec) {
+pub(super) fn shop(seed: u64, plugin: &str) -> (World, VersionSpec) {
     let mut world = World::new(seed, 3);
     let runtime = PluginName::parse("paasmaker.server.postgres").unwrap();
     for number in 1..=3 {
@@ -43,18 +43,19 @@ fn shop(seed: u64, plugin: &str) -> (World, VersionSpec) {
             plugin: PluginName::parse(plugin).unwrap(),
             parameters: Hidden::default(),
             env: BTreeMap::new(),
+            extensions: Vec::new(),
         }],
         ..hello(1)
     };
     (world, spec)
 }
 
-fn name() -> ServiceName {
+pub(super) fn name() -> ServiceName {
     ServiceName::parse("db").unwrap()
 }
 
 /// Does what a leader does for services, until nothing is left to do or this long has passed.
-fn lead_for(world: &mut World, milliseconds: u64) {
+pub(super) fn lead_for(world: &mut World, milliseconds: u64) {
     let end = world.now.after(common::time::Span(milliseconds));
     while world.now < end {
         for application in world.state.misled(Generation(0)) {
@@ -139,10 +140,11 @@ fn order(world: &mut World, task: BackupTask) {
     world.apply(&command).unwrap();
 }
 
-type Outcome = Result<Option<(common::assignment::PackageReference, BackupLocation)>, String>;
+pub(super) type Outcome =
+    Result<Option<(common::assignment::PackageReference, BackupLocation)>, String>;
 
 /// Notes what came of the order that stands.
-fn note(world: &mut World, outcome: Outcome) {
+pub(super) fn note(world: &mut World, outcome: Outcome) {
     let due = world.state.wanted_backups().remove(0);
     let command = Command::NoteBackup(NoteBackup {
         application: due.application,

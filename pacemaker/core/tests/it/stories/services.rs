@@ -30,6 +30,7 @@ fn with_database(size: &str) -> VersionSpec {
             plugin: PluginName::parse("paasmaker.service.parameters").unwrap(),
             parameters: Hidden::new([("size".to_owned(), size.into())].into()),
             env: BTreeMap::new(),
+            extensions: Vec::new(),
         }],
         ..hello(1)
     }

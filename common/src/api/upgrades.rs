@@ -1,0 +1,54 @@
+//! Upgrading a managed PostgreSQL to a newer major version.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::services::OrderAccepted;
+use super::{Endpoint, Json, NoQuery};
+use crate::id::{ApplicationId, ServiceName};
+use crate::rights::UserRole;
+use crate::time::Timestamp;
+
+/// Upgrade the managed server of a service.
+pub const UPGRADE: Endpoint<
+    (ApplicationId, ServiceName),
+    NoQuery,
+    Json<UpgradeRequest>,
+    Json<OrderAccepted>,
+> = Endpoint::post(
+    "/v1/applications/{application}/services/{service}/upgrade",
+    "upgrade the service",
+    "Upgrade a managed PostgreSQL to the newest major version on its node, or go back; it is unavailable meanwhile",
+)
+.answers(202)
+.role(UserRole::Operator);
+
+/// Delete the data that upgrades have replaced, before its week is over.
+pub const DELETE_OLD_DATA: Endpoint<(ApplicationId, ServiceName), NoQuery, (), ()> =
+    Endpoint::delete(
+        "/v1/applications/{application}/services/{service}/upgrade",
+        "delete the old data of the service",
+        "Delete the data that upgrades of a managed PostgreSQL have replaced",
+    )
+    .answers(204)
+    .role(UserRole::Operator);
+
+/// A request to upgrade a managed server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct UpgradeRequest {
+    /// `true`: go back to the data that the last upgrade replaced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub undo: bool,
+}
+
+/// A change of the major version, whose old data is still kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UpgradeView {
+    /// The major version of the old data.
+    pub from: u32,
+    /// The major version that replaced it.
+    pub to: u32,
+    /// When the old data will be deleted.
+    pub expires: Timestamp,
+}

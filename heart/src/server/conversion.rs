@@ -1,0 +1,261 @@
+//! Copies the data of a stopped PostgreSQL into another major version with `pg_upgrade`, and tries the copy.
+//!
+//! Both versions run for a while, but only accept connections on a socket in the sandbox's temporary directory.
+
+use std::collections::BTreeMap;
+use std::io::{self, BufRead as _, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::{env, fs};
+
+use common::manifest::extensions::package;
+use common::manifest::service::ADMINISTRATOR;
+use host::remove_if_present;
+
+use super::postgres::{LIVE, initdb, major_of_data, of_version};
+use super::{PASSWORD, ServerSettings, input, run};
+
+/// Options of a server that is tried. `pg_ctl` passes them to a shell, which expands the variable.
+const PRIVATE: &str = "-c listen_addresses= -c autovacuum=off -k \"$PGHOST\"";
+/// How long a server may take to start or stop, in seconds. After a crash, it reads its log again.
+const PATIENCE: &str = "86400";
+/// Overrides settings that an application may have given its database.
+const SESSION: &str = "-c search_path=pg_catalog -c role=none -c statement_timeout=0 -c lock_timeout=0 \
+    -c default_transaction_read_only=off";
+/// Removes databases whose `DROP` was interrupted, which PostgreSQL marks with this limit. `pg_upgrade` refuses them.
+const FINISH_DROPS: &str =
+    r"SELECT format('DROP DATABASE %I', datname) FROM pg_database WHERE datconnlimit = -2 \gexec";
+/// Prints one line per row of each table and of large objects. Unlike a query, `COPY` calls no function of the
+/// application, which would run as a superuser.
+const ROWS: &str = r"
+SELECT DISTINCT ON (c.oid) format('COPY %s (%I) TO STDOUT', c.oid::regclass, attname)
+FROM pg_class c JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND attgenerated = ''
+WHERE relkind = 'r' AND relpersistence <> 't' AND (c.oid >= 16384 OR relname = 'pg_largeobject')
+ORDER BY c.oid, attnum \gexec
+";
+/// Rebuilds indexes whose order may have changed with the libraries of the new programs: those with a collation other
+/// than `C` (950) and `POSIX` (951). PostgreSQL knows whether that of the database (100) has changed.
+const REINDEX: &str = r"
+SELECT datcollversion IS DISTINCT FROM pg_database_collation_actual_version(oid) AS changed
+FROM pg_database WHERE datname = current_database() \gset
+SELECT format('REINDEX INDEX %s', c.oid::regclass) FROM pg_index JOIN pg_class c ON c.oid = indexrelid
+WHERE c.oid >= 16384 AND relkind = 'i' AND relpersistence <> 't' AND indisvalid AND EXISTS (
+    SELECT FROM unnest(indcollation::oid[]) AS id WHERE id NOT IN (0, 950, 951) AND (id <> 100 OR :'changed')) \gexec
+SELECT format('ALTER DATABASE %I REFRESH COLLATION VERSION', current_database()) WHERE :'changed' \gexec
+";
+/// The first major version that records the version of a database's collation.
+const COLLATION_VERSIONS: u32 = 15;
+/// Gathers the statistics that `pg_upgrade` does not copy. If this fails for a table, the data is still intact, and
+/// autovacuum tries again.
+const ANALYZE: &str = r"
+\set ON_ERROR_STOP off
+SELECT format('ANALYZE %s', oid::regclass) FROM pg_class WHERE oid >= 16384 AND relkind IN ('r', 'm', 'p') \gexec
+";
+/// The number of lines to quote from the output of `pg_upgrade`, and from each file that it refers to.
+const QUOTED_LINES: usize = 6;
+
+/// A data directory, and the programs of its version.
+struct Installation<'a> {
+    settings: &'a ServerSettings,
+    /// The program `postgres`.
+    program: PathBuf,
+    major: u32,
+    data: &'a Path,
+}
+
+/// Creates `copy` from the live data, which is not changed.
+pub(super) fn convert(settings: &ServerSettings, copy: &Path, to: u32) -> io::Result<()> {
+    let live = settings.data.join(LIVE);
+    let old = Installation::new(settings, &live, major_of_data(&live)?)?;
+    let new = Installation::new(settings, copy, to)?;
+    // We hold the lock, so no server uses the data: this file was left by a kill.
+    remove_if_present(&live.join("postmaster.pid"))?;
+    let before = old.while_running(|| {
+        old.ask("postgres", FINISH_DROPS)?;
+        old.check_extensions(&new)?;
+        old.count_rows()
+    })?;
+    // `pg_upgrade` copies the locale, or needs the same one: data before version 15 has the default.
+    run(&mut initdb(&new.program, copy, settings)?).map_err(|error| {
+        let why = errors_in(&error.to_string());
+        why.map_or(error, |why| {
+            io::Error::other(format!("initdb failed: {why}"))
+        })
+    })?;
+    new.upgrade_from(&old)?;
+    new.while_running(|| {
+        let after = new.count_rows()?;
+        if after != before {
+            return Err(io::Error::other(format!(
+                "the upgraded copy has other numbers of rows: {after:?} instead of {before:?}"
+            )));
+        }
+        for database in after.keys() {
+            if to >= COLLATION_VERSIONS {
+                new.ask(database, REINDEX)?;
+            }
+            new.ask(database, ANALYZE)?;
+        }
+        Ok(())
+    })
+}
+
+impl<'a> Installation<'a> {
+    fn new(settings: &'a ServerSettings, data: &'a Path, major: u32) -> io::Result<Self> {
+        Ok(Self {
+            settings,
+            program: of_version(major)?,
+            major,
+            data,
+        })
+    }
+
+    fn command(&self, name: &str) -> Command {
+        let mut command = Command::new(self.program.with_file_name(name));
+        command
+            .current_dir(env::temp_dir())
+            .env_remove(PASSWORD)
+            .env("PGHOST", env::temp_dir())
+            .env("PGUSER", ADMINISTRATOR)
+            .env("PGPASSWORD", self.settings.password.reveal());
+        command
+    }
+
+    fn while_running<T>(&self, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let log = env::temp_dir().join(format!("postgres-{}.log", self.major));
+        let control = |verb: &str| {
+            let mut command = self.command("pg_ctl");
+            command.args([verb, "--wait", "--timeout", PATIENCE, "--options", PRIVATE]);
+            command.arg("--pgdata").arg(self.data);
+            run(command.arg("--log").arg(&log)).map_err(|error| {
+                let why = errors_in_log(&log).unwrap_or_else(|| error.to_string());
+                io::Error::other(format!("PostgreSQL {} did not {verb}: {why}", self.major))
+            })
+        };
+        control("start")?;
+        let done = work();
+        let stopped = control("stop");
+        done.and_then(|done| stopped.map(|()| done))
+    }
+
+    fn psql(&self, database: &str, script: &str) -> io::Result<Child> {
+        let mut psql = self.command("psql");
+        psql.args(["--no-psqlrc", "--quiet", "--no-align", "--tuples-only"])
+            .arg("--set=ON_ERROR_STOP=1")
+            .envs([("PGDATABASE", database), ("PGOPTIONS", SESSION)])
+            .stdin(input(script)?)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
+        psql.spawn()
+    }
+
+    /// Waits for `psql`, and returns the lines of its output.
+    fn finish(&self, psql: Child) -> io::Result<Vec<String>> {
+        let ended = psql.wait_with_output()?;
+        if !ended.status.success() {
+            let said = String::from_utf8_lossy(&ended.stderr);
+            let said = said.find("ERROR").map_or(&*said, |at| &said[at..]).trim();
+            let why = format!("a check in PostgreSQL {} failed: {said}", self.major);
+            return Err(io::Error::other(why));
+        }
+        ended.stdout.lines().collect()
+    }
+
+    fn ask(&self, database: &str, script: &str) -> io::Result<Vec<String>> {
+        self.finish(self.psql(database, script)?)
+    }
+
+    fn databases(&self) -> io::Result<Vec<String>> {
+        let names = "SELECT datname FROM pg_database WHERE datallowconn";
+        self.ask("postgres", names)
+    }
+
+    /// The number of rows in each database. Reading them also verifies the checksums of their pages.
+    fn count_rows(&self) -> io::Result<BTreeMap<String, u64>> {
+        let mut counts = BTreeMap::new();
+        for database in self.databases()? {
+            let mut psql = self.psql(&database, ROWS)?;
+            let mut count = 0;
+            if let Some(mut rows) = psql.stdout.take().map(BufReader::new) {
+                while rows.skip_until(b'\n')? > 0 {
+                    count += 1;
+                }
+            }
+            self.finish(psql)?;
+            counts.insert(database, count);
+        }
+        Ok(counts)
+    }
+
+    /// Fails if another version lacks an extension that a database has.
+    fn check_extensions(&self, new: &Self) -> io::Result<()> {
+        let shared = new.command("pg_config").arg("--sharedir").output()?.stdout;
+        let shared = Path::new(String::from_utf8_lossy(&shared).trim()).join("extension");
+        for database in self.databases()? {
+            let mut used = self.ask(&database, "SELECT extname FROM pg_extension")?;
+            used.retain(|name| !shared.join(format!("{name}.control")).exists());
+            if let Some(name) = used.first() {
+                let help = package(name, new.major).map_or_else(
+                    || "install it, or drop it from the database".to_owned(),
+                    |package| format!("run `apt-get install {package}` on its machine"),
+                );
+                let major = new.major;
+                let why = format!("PostgreSQL {major} lacks the extension `{name}`: {help}");
+                return Err(io::Error::other(why));
+            }
+        }
+        Ok(())
+    }
+
+    fn upgrade_from(&self, old: &Self) -> io::Result<()> {
+        let mut command = self.command("pg_upgrade");
+        for (age, one) in [("old", old), ("new", self)] {
+            command.arg(format!("--{age}-datadir")).arg(one.data);
+            command.arg(format!("--{age}-bindir"));
+            command.args(one.program.parent());
+        }
+        let ended = command.arg("--socketdir").arg(env::temp_dir()).output()?;
+        if ended.status.success() {
+            return Ok(());
+        }
+        let said = [ended.stdout, ended.stderr].concat();
+        let why = explain(&String::from_utf8_lossy(&said));
+        Err(io::Error::other(format!("pg_upgrade failed: {why}")))
+    }
+}
+
+/// The reason in the output of `pg_upgrade`, with the details from the files that it names. They are deleted with the
+/// copy.
+fn explain(output: &str) -> String {
+    let failed = output.rsplit(" ok\n").next().unwrap_or(output);
+    let paths = failed.split_whitespace().map(|word| word.trim_matches('"'));
+    let details = paths.filter_map(|path| match Path::new(path).extension()?.to_str()? {
+        "log" => errors_in_log(Path::new(path)),
+        "txt" => Some(quote(fs::read_to_string(path).ok()?.lines())),
+        _ => None,
+    });
+    let reason = quote(failed.lines().filter(|line| !line.starts_with("--")));
+    let parts: Vec<String> = [reason].into_iter().chain(details).collect();
+    parts.join("\n")
+}
+
+fn errors_in_log(log: &Path) -> Option<String> {
+    errors_in(&String::from_utf8_lossy(&fs::read(log).ok()?))
+}
+
+/// The errors in the output of a server, if it has any.
+fn errors_in(text: &str) -> Option<String> {
+    let is_error = |line: &&str| {
+        ["ERROR", "FATAL", "PANIC"]
+            .iter()
+            .any(|word| line.contains(word))
+    };
+    Some(quote(text.lines().filter(is_error))).filter(|errors| !errors.is_empty())
+}
+
+/// The first lines, as one.
+fn quote<'a>(lines: impl Iterator<Item = &'a str>) -> String {
+    let lines = lines.filter(|line| !line.is_empty()).take(QUOTED_LINES);
+    let words: Vec<&str> = lines.flat_map(str::split_whitespace).collect();
+    words.join(" ")
+}

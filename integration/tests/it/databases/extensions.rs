@@ -1,0 +1,58 @@
+//! Extensions of PostgreSQL that only an administrator can create.
+
+use std::fs;
+
+use anyhow::Result;
+use integration::{DevProcess, TestApp};
+
+use super::managed::url;
+use super::writer::query;
+use super::{POSTGRES, application, deploy_until_it_waits, piped, servers};
+use crate::support::deploy;
+
+/// Uses `earthdistance`, which ships with PostgreSQL but is not trusted.
+const DUMP: &str = "CREATE EXTENSION IF NOT EXISTS cube WITH SCHEMA public;\n\
+    CREATE EXTENSION IF NOT EXISTS earthdistance WITH SCHEMA public;\n\
+    CREATE TABLE public.shops (place public.earth);\n\
+    INSERT INTO public.shops VALUES (public.ll_to_earth(48, 16));\n";
+
+fn shop(extensions: &str) -> Result<TestApp> {
+    let plugin = format!("{POSTGRES}, extensions: [{extensions}]");
+    application("shop", &plugin, "true")
+}
+
+#[tokio::test]
+async fn extensions_of_the_manifest_are_created_imported_and_restored() -> Result<()> {
+    let Some(programs) = servers::postgres_programs() else {
+        return servers::has_postgres().map(|_| ());
+    };
+    let dev = DevProcess::start().await?;
+    deploy(&dev, &shop("pg_trgm")?).await?;
+    fs::write(dev.directory().join("dump.sql"), DUMP)?;
+    let import = ["service", "import", "shop"];
+    let refused = piped(&dev, &import, Some("dump.sql"), "said").await;
+    let refused = format!("{refused:?}");
+    assert!(
+        refused.contains("`extensions: [earthdistance]`"),
+        "{refused}"
+    );
+
+    deploy(&dev, &shop("pg_trgm, earthdistance")?).await?;
+    piped(&dev, &import, Some("dump.sql"), "said").await?;
+    dev.pm(&["service", "backup", "shop"]).await?.success()?;
+    dev.pm(&["service", "restore", "shop", "--yes"])
+        .await?
+        .success()?;
+
+    let look = "SELECT round(latitude(place)), similarity('a', 'a') FROM shops";
+    let found = query(&url(&dev, "DATABASE_URL").await?, look).await;
+    assert_eq!(found.as_deref(), Some("48|1"));
+    let dangerous = shop("file_fdw")?;
+    let validated = dev.pm(&["validate", dangerous.argument()?]).await?;
+    assert_ne!(validated.code, Some(0));
+    if !programs.join("../lib/vector.so").exists() {
+        deploy_until_it_waits(&dev, &shop("vector")?, "-pgvector` there").await?;
+    }
+    dev.passed();
+    Ok(())
+}

@@ -1,0 +1,174 @@
+//! Upgrades of a managed PostgreSQL to a newer major version, while an application writes: killed at every step, on a
+//! full disk, and with programs that come and go.
+
+mod machine;
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use integration::eventually;
+
+use self::machine::{Machine, NEW, Victim};
+use super::writer::{Writer, query};
+use crate::full_disk::SmallDisk;
+
+/// The number of times to try every step with every victim. Without it, one step is tried.
+const ROUNDS_VARIABLE: &str = "PM_TEST_ROUNDS";
+
+/// A step of an upgrade, and how to recognize it in the live data directory and in the copy.
+type Step = (&'static str, fn(&Path, &Path) -> bool);
+
+const STEPS: [Step; 7] = [
+    ("it is ordered", |_, _| true),
+    ("the server has stopped", |live, _| !is_running(live)),
+    ("the old data is read", |live, _| is_tried(live)),
+    ("the copy is created", |_, copy| copy.exists()),
+    ("pg_upgrade runs", |_, copy| {
+        copy.join("pg_upgrade_output.d").exists() && is_running(copy)
+    }),
+    ("the copy is tried", |_, copy| is_tried(copy)),
+    ("the data is swapped", |live, _| {
+        fs::read_to_string(live.join("PG_VERSION")).is_ok_and(|major| major.trim() == NEW)
+    }),
+];
+
+fn is_running(data: &Path) -> bool {
+    data.join("postmaster.pid").exists()
+}
+
+fn is_tried(data: &Path) -> bool {
+    let options = fs::read_to_string(data.join("postmaster.opts")).unwrap_or_default();
+    is_running(data) && options.contains("autovacuum=off")
+}
+
+fn rounds() -> Option<usize> {
+    std::env::var(ROUNDS_VARIABLE).ok()?.parse().ok()
+}
+
+/// Kills an upgrade at a step. Afterwards, one of the versions serves every write. Returns true if it is the new one.
+async fn upgrade_killed(machine: &mut Machine, step: Step, victim: Victim) -> Result<bool> {
+    let writer = Writer::start(&machine.url).await?;
+    writer.goes_on(1).await?;
+
+    let order = machine.order(false).await?;
+    let was_reached = machine.reach(order, step.1).await?;
+    machine.kill(victim).await?;
+    let failure = machine.ended(order).await?.failure;
+
+    let name = step.0;
+    println!("killed {victim:?} when {name} (reached: {was_reached}), failure: {failure:?}");
+    writer.goes_on(1).await?;
+    writer.finish().await?;
+    let expected = if failure.is_none() { NEW } else { &machine.old };
+    ensure!(machine.major().await? == expected, "{failure:?}");
+    Ok(failure.is_none())
+}
+
+#[tokio::test]
+async fn upgrade_loses_no_write_whenever_it_is_killed() -> Result<()> {
+    let Some(mut machine) = Machine::start(None).await? else {
+        return Ok(());
+    };
+    machine.install_new()?;
+    assert!(!machine.processes_with_data()?.is_empty());
+    let victims = [Victim::Agent, Victim::Sandboxes, Victim::Both];
+    let all = STEPS
+        .iter()
+        .flat_map(|step| victims.map(|one| (*step, one)));
+    let cases = match rounds() {
+        Some(rounds) => all.collect::<Vec<_>>().repeat(rounds),
+        None => vec![(STEPS[3], Victim::Both)],
+    };
+
+    for (index, (step, victim)) in cases.into_iter().enumerate() {
+        if upgrade_killed(&mut machine, step, victim).await? {
+            let order = machine.order(true).await?;
+            if rounds().is_some() {
+                let is_back: fn(&Path, &Path) -> bool = |live, copy| !STEPS[6].1(live, copy);
+                let step = [STEPS[1].1, is_back][index % 2];
+                machine.reach(order, step).await?;
+                machine.kill(victim).await?;
+                println!("killed {victim:?} while going back");
+            }
+            assert_eq!(machine.ended(order).await?.failure, None);
+            assert_eq!(machine.major().await?, machine.old);
+            machine.upgrade(&["--delete-old"]).await?.success()?;
+        }
+        machine.only_live_data_is_left().await?;
+    }
+    machine.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn removed_programs_are_reported_and_the_server_is_not_stopped() -> Result<()> {
+    let Some(machine) = Machine::start(None).await? else {
+        return Ok(());
+    };
+    let (dev, install) = (&machine.dev, format!("install postgresql-{}", machine.old));
+    let started = "SELECT pg_postmaster_start_time()";
+    let before = query(&machine.url, started).await.context("it runs")?;
+    let status = async || Some(dev.pm(&["cluster", "status"]).await.ok()?.stdout);
+    let refused = machine.upgrade(&[]).await?.failure()?.stderr;
+    assert!(refused.contains("install a newer one first"), "{refused}");
+
+    machine.install_new()?;
+    machine.move_old("programs", "removed")?;
+
+    let said = eventually("the status names the package", || async {
+        status().await.filter(|said| said.contains(&install))
+    })
+    .await?;
+    assert!(said.contains("pm service upgrade shop db"), "{said}");
+    let refused = machine.upgrade(&[]).await?.failure()?.stderr;
+    assert!(refused.contains(&install), "{refused}");
+    assert_eq!(query(&machine.url, started).await, Some(before));
+    if rounds().is_some() {
+        machine.move_old("removed", "programs")?;
+        eventually("the warning ends", || async {
+            status().await.filter(|said| !said.contains(&install))
+        })
+        .await?;
+    }
+    machine.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn upgrade_on_a_full_disk_leaves_the_old_server_serving() -> Result<()> {
+    let Some(rounds) = rounds() else {
+        println!("SKIPPED: upgrades on a full disk need {ROUNDS_VARIABLE}");
+        return Ok(());
+    };
+    let Some(machine) = Machine::start(Some("size=400m")).await? else {
+        return Ok(());
+    };
+    let disk: &SmallDisk = machine.disk.as_ref().context("it has a small disk")?;
+    machine.install_new()?;
+    let writer = Writer::start(&machine.url).await?;
+
+    fs::write(disk.ballast(), vec![0; 250 << 20])?;
+    let refused = machine.upgrade(&[]).await?.failure()?.stderr;
+    assert!(refused.contains("MB of disk space free"), "{refused}");
+    for step in STEPS[2..6].repeat(rounds) {
+        fs::write(disk.ballast(), "")?;
+        let order = machine.order(false).await?;
+        machine.reach(order, step.1).await?;
+        disk.fill()?;
+        let failure = machine.ended(order).await?.failure;
+        println!("filled the disk when {}, failure: {failure:?}", step.0);
+        fs::write(disk.ballast(), "")?;
+        writer.goes_on(1).await?;
+        if failure.is_none() {
+            // The last steps may need no more space.
+            break;
+        }
+        assert_eq!(machine.major().await?, machine.old);
+        machine.only_live_data_is_left().await?;
+    }
+
+    writer.finish().await?;
+    machine.passed();
+    Ok(())
+}

@@ -1,0 +1,204 @@
+//! A cluster with its own `/usr/lib/postgresql`, in which a test installs and removes versions as `apt-get` would.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use common::api::services::EndedOrder;
+use common::api::upgrades::{UPGRADE, UpgradeRequest};
+use common::id::ServiceName;
+use integration::{DevOptions, DevProcess, PmOutput, eventually};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::{Pid, geteuid};
+use tempfile::TempDir;
+
+use crate::databases::managed::url;
+use crate::databases::writer::query;
+use crate::databases::{POSTGRES, application, servers};
+use crate::full_disk::SmallDisk;
+use crate::support::deploy;
+
+/// The newer major version.
+pub(super) const NEW: &str = "17";
+/// Where `.ci/run` installs it. Sandboxes can see this directory, but hearts do not search it.
+const NEW_PROGRAMS: &str = "/opt/paasmaker-tests/postgresql-17";
+/// Has an index whose order depends on ICU, an extension, and a large object.
+const CONTENT: &str = "CREATE EXTENSION citext; CREATE TABLE words (word text PRIMARY KEY, other citext); \
+    INSERT INTO words VALUES ('Zebra'), ('apple'), ('Österreich'); SELECT lo_from_bytea(42, 'picture')";
+const LOOK: &str = "SELECT current_setting('server_version_num')::int / 10000, \
+    string_agg(word, ' ' ORDER BY word), encode(lo_get(42), 'escape') FROM words";
+
+/// The processes that are killed.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Victim {
+    /// The leader and the heart.
+    Agent,
+    /// The server and the tasks on its data.
+    Sandboxes,
+    Both,
+}
+
+/// A cluster with the application `shop`, whose database `db` has Debian's version.
+pub(super) struct Machine {
+    pub(super) dev: DevProcess,
+    pub(super) disk: Option<SmallDisk>,
+    pub(super) url: String,
+    /// Debian's major version.
+    pub(super) old: String,
+    /// Its directory `programs` is the cluster's `/usr/lib/postgresql`.
+    place: TempDir,
+    /// The server's directory.
+    data: PathBuf,
+}
+
+impl Machine {
+    /// None if the test cannot run here. With a size, the server has a disk of its own.
+    pub(super) async fn start(disk: Option<&str>) -> Result<Option<Self>> {
+        let old = servers::postgres_programs();
+        let old = old
+            .as_deref()
+            .and_then(Path::parent)
+            .and_then(Path::file_name);
+        let old = old.and_then(|old| old.to_str()).filter(|old| *old < NEW);
+        let can_run = Path::new(NEW_PROGRAMS).exists() && geteuid().is_root();
+        let Some(old) = old.filter(|_| can_run) else {
+            println!("SKIPPED: upgrades need root, {NEW_PROGRAMS}, and an older PostgreSQL");
+            return Ok(None);
+        };
+        let place = tempfile::tempdir()?;
+        let programs = place.path().join("programs");
+        let mut copy = Command::new("cp");
+        let copied = copy.args(["-a", "/usr/lib/postgresql"]).arg(&programs);
+        ensure!(copied.status()?.success(), "could not copy the programs");
+        let mut dev = DevProcess::start_with(DevOptions {
+            postgres: Some(programs),
+            ..DevOptions::default()
+        })
+        .await?;
+        let all_data = dev.data().join("heart/data");
+        let mut small = None;
+        if let Some(size) = disk {
+            dev.end_by(Signal::SIGTERM).await?;
+            fs::create_dir_all(&all_data)?;
+            small = SmallDisk::replace(&all_data, size)?;
+            dev.spawn()?;
+            dev.ready().await?;
+        }
+        deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
+        let url = url(&dev, "DATABASE_URL").await?;
+        query(&url, CONTENT).await.context("it takes the content")?;
+        let server = dev.application("db.shop").await?.id;
+        Ok(Some(Self {
+            data: all_data.join(format!("{server}/data")),
+            disk: small,
+            old: old.to_owned(),
+            dev,
+            url,
+            place,
+        }))
+    }
+
+    pub(super) fn install_new(&self) -> Result<()> {
+        let link = self.place.path().join("programs").join(NEW);
+        Ok(symlink(NEW_PROGRAMS, link)?)
+    }
+
+    /// Moves the old programs out of `programs`, or back.
+    pub(super) fn move_old(&self, from: &str, to: &str) -> Result<()> {
+        let [from, to] = [from, to].map(|name| self.place.path().join(name));
+        fs::create_dir_all(&to)?;
+        Ok(fs::rename(from.join(&self.old), to.join(&self.old))?)
+    }
+
+    pub(super) async fn upgrade(&self, flags: &[&str]) -> Result<PmOutput> {
+        let upgrade = ["service", "upgrade", "shop", "db", "--yes"];
+        self.dev.pm(&[&upgrade, flags].concat()).await
+    }
+
+    /// Begins an upgrade, or its undoing, and returns its number.
+    pub(super) async fn order(&self, undo: bool) -> Result<u64> {
+        let shop = self.dev.application("shop").await?.id;
+        let (client, names) = (self.dev.client()?, (shop, ServiceName::parse("db")?));
+        let request = UpgradeRequest { undo };
+        Ok(client.change(&UPGRADE, names, &request, None).await?.order)
+    }
+
+    async fn outcome(&self, order: u64) -> Option<EndedOrder> {
+        let mut server = self.dev.application("db.shop").await.ok()?;
+        let ended = server.services.pop()?.ended;
+        ended.filter(|ended| ended.order == order)
+    }
+
+    pub(super) async fn ended(&self, order: u64) -> Result<EndedOrder> {
+        eventually("the upgrade ends", || self.outcome(order)).await
+    }
+
+    /// Waits until the live data and the copy show a step. Returns false if the upgrade ends first.
+    pub(super) async fn reach(&self, order: u64, step: fn(&Path, &Path) -> bool) -> Result<bool> {
+        let live = self.data.join("postgres");
+        let copy = self.data.join(format!("postgres.{order}.partial"));
+        let reached = || std::future::ready(step(&live, &copy).then_some(()));
+        tokio::select! {
+            reached = eventually("the upgrade reaches the step", reached) => reached.map(|()| true),
+            ended = self.ended(order) => ended.map(|_| false),
+        }
+    }
+
+    pub(super) async fn kill(&mut self, victim: Victim) -> Result<()> {
+        if let Victim::Agent = victim {
+            self.dev.kill().await?;
+        } else {
+            let processes = self.processes_with_data()?;
+            println!("killing {} processes in sandboxes", processes.len());
+            if let Victim::Both = victim {
+                self.dev.kill().await?;
+            }
+            for process in processes {
+                // It may have ended with its parent.
+                kill(process, Signal::SIGKILL).ok();
+            }
+        }
+        if let Victim::Agent | Victim::Both = victim {
+            self.dev.spawn()?;
+            self.dev.ready().await?;
+        }
+        Ok(())
+    }
+
+    /// The processes whose sandbox has the directory of this cluster's server.
+    pub(super) fn processes_with_data(&self) -> Result<Vec<Pid>> {
+        let mount = format!("{} /data/data ", self.data.display());
+        let processes = fs::read_dir("/proc")?.flatten().filter_map(|process| {
+            let pid = process.file_name().to_str()?.parse().ok()?;
+            let mounts = fs::read_to_string(process.path().join("mountinfo")).ok()?;
+            // The path is relative to its file system, which may be that of `/tmp`.
+            let is_ours = mounts.contains(mount.trim_start_matches("/tmp"));
+            is_ours.then_some(Pid::from_raw(pid))
+        });
+        Ok(processes.collect())
+    }
+
+    /// The major version that serves, which must have the content in alphabetical order.
+    pub(super) async fn major(&self) -> Result<String> {
+        let said = eventually("the server responds", || query(&self.url, LOOK)).await?;
+        let major = said.strip_suffix("|apple Österreich Zebra|picture");
+        Ok(major.with_context(|| said.clone())?.to_owned())
+    }
+
+    pub(super) async fn only_live_data_is_left(&self) -> Result<()> {
+        eventually("copies and old data are deleted", || async {
+            let mut names = fs::read_dir(&self.data).ok()?.flatten();
+            let is_other = |name: String| name.starts_with("postgres.");
+            let has_other = names.any(|one| is_other(one.file_name().display().to_string()));
+            (!has_other).then_some(())
+        })
+        .await
+    }
+
+    pub(super) fn passed(self) {
+        drop(self.disk);
+        self.dev.passed();
+    }
+}

@@ -1,0 +1,57 @@
+//! Upgrades of managed servers to another major version.
+
+use common::api::upgrades::UpgradeView;
+use common::id::NodeId;
+use serde::{Deserialize, Serialize};
+
+/// An upgrade in progress.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Upgrade {
+    /// Its number among the orders of the server's directory. The replaced data is kept under this number.
+    pub order: u64,
+    /// The node that has the data.
+    pub node: NodeId,
+    /// The present step.
+    pub step: UpgradeStep,
+    /// The number of the old data to go back to. None for an upgrade to the newest version.
+    pub undoes: Option<u64>,
+    /// Known after the first step.
+    pub versions: MajorVersions,
+    /// The number of the service's last backup before this upgrade ordered one.
+    pub last_backup: u64,
+    /// Why the switch failed. It is reported when the server runs again.
+    pub failure: Option<String>,
+    /// Who requested it.
+    pub by: Option<String>,
+}
+
+/// The steps of an upgrade, in order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum UpgradeStep {
+    /// Check that the node has the programs of both versions, and enough disk space.
+    Check,
+    /// Wait for an ordinary backup.
+    BackUp,
+    /// Stop the server, upgrade a copy of its data, check it, and swap the two.
+    Switch,
+    /// Wait until the server responds.
+    Start,
+}
+
+/// The major versions before and after an upgrade.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MajorVersions {
+    /// Before.
+    pub from: u32,
+    /// After.
+    pub to: u32,
+}
+
+/// A data directory that an upgrade replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OldServerData {
+    /// The number in its name.
+    pub number: u64,
+    /// Its version, and when it is deleted. None if it must be deleted now.
+    pub kept: Option<UpgradeView>,
+}

@@ -1,0 +1,105 @@
+//! Data directories that upgrades replaced. They stay next to the live one for a week.
+//!
+//! ```text
+//! NoteUpgrade ─► kept until it expires, or until DeleteOldData ─► the leader deletes it ─► NoteOldDataDeleted
+//! ```
+
+use common::api::upgrades::UpgradeView;
+use common::id::{ApplicationId, ServiceName};
+use common::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::upgrades::UPGRADES;
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::applications::Application;
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::state::State;
+use crate::transition::Transition;
+
+/// Deletes the old data of a service's server before it expires.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteOldData {
+    /// The application that owns the service.
+    pub application: ApplicationId,
+    /// The service.
+    pub service: ServiceName,
+}
+
+/// Records that old data has been deleted from its node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct NoteOldDataDeleted {
+    /// The application that represents the server.
+    pub server: ApplicationId,
+    /// The number of the data.
+    pub number: u64,
+}
+
+impl LogCommand for DeleteOldData {
+    fn needs(&self) -> Option<Feature> {
+        Some(UPGRADES)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        let text = format!("deleted the data of `{}` before its upgrade", self.service);
+        Some(AuditNote::application(self.application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let server = change.state.upgradable(self.application, &self.service)?;
+        if server.last_upgrade().is_none() {
+            let why = format!("`{}` has no data from before an upgrade", self.service);
+            return Err(reject(RejectionCode::Invalid, why));
+        }
+        let id = server.id;
+        if let Some(server) = change.application(id) {
+            for old in &mut server.old_data {
+                old.kept = None;
+            }
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl LogCommand for NoteOldDataDeleted {
+    fn needs(&self) -> Option<Feature> {
+        Some(UPGRADES)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        None
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        change.state.find_application(self.server)?;
+        if let Some(server) = change.application(self.server) {
+            server.old_data.retain(|old| old.number != self.number);
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl Application {
+    /// The last upgrade of a server whose old data is kept, with the number of that data.
+    pub(crate) fn last_upgrade(&self) -> Option<(u64, UpgradeView)> {
+        let mut newest = self.old_data.iter().rev();
+        newest.find_map(|old| Some((old.number, old.kept?)))
+    }
+}
+
+impl State {
+    /// Old data that must be deleted, as the commands that record this. It stays while an upgrade or a move may use it.
+    #[must_use]
+    pub fn expired_old_data(&self, now: Timestamp) -> Vec<NoteOldDataDeleted> {
+        let servers = self.applications.values();
+        let idle = servers.filter(|server| server.upgrade.is_none() && !server.is_held);
+        let expired = idle.flat_map(|server| {
+            let all = server.old_data.iter();
+            let expired = all.filter(|old| old.kept.is_none_or(|kept| kept.expires <= now));
+            expired.map(|old| NoteOldDataDeleted {
+                server: server.id,
+                number: old.number,
+            })
+        });
+        expired.collect()
+    }
+}

@@ -1,0 +1,55 @@
+//! Managed servers whose programs were removed from their node, for example by an upgrade of Debian.
+
+use common::assignment::MissingProgram;
+use common::id::NodeId;
+use common::manifest::service::servers;
+
+use crate::nodes::{data_in_words, workspace_flag};
+use crate::sightings::Sightings;
+use crate::state::State;
+
+impl State {
+    /// One sentence for each server that cannot start again, with the commands that help.
+    #[must_use]
+    pub fn problems_of_programs(&self, sightings: &Sightings) -> Vec<String> {
+        let all = sightings.hearts.iter().flat_map(|(node, heart)| {
+            let missing = heart.report.missing_programs.iter();
+            missing.filter_map(|missing| self.missing_in_words(*node, missing))
+        });
+        all.collect()
+    }
+
+    fn missing_in_words(&self, node: NodeId, missing: &MissingProgram) -> Option<String> {
+        let server = self.applications.get(&missing.server)?;
+        let server = (server.data_node == Some(node)).then_some(server)?;
+        let runtime = &server
+            .current_version()?
+            .spec
+            .instance_types
+            .first()?
+            .runtime;
+        let kind = servers().find(|kind| kind.runtime == runtime.plugin.as_str())?;
+        let data = self.stored_data(server, &server.services.first()?.name)?;
+        let (title, package) = (kind.title, kind.package);
+        let (needed, help) = match missing.major {
+            Some(major) => (
+                format!("{title} {major}"),
+                format!(
+                    "`apt-get install {package}-{major}` there. To switch to a newer version, then run `pm service upgrade {} {}{}`",
+                    data.application,
+                    data.service,
+                    workspace_flag(&data.workspace)
+                ),
+            ),
+            None => (
+                title.to_owned(),
+                format!("`apt-get install {package}` there"),
+            ),
+        };
+        Some(format!(
+            "The server of {} cannot start again, because {needed} is no longer installed on {}. Before the next reboot, run {help}.",
+            data_in_words(&data),
+            self.node_in_words(node)
+        ))
+    }
+}

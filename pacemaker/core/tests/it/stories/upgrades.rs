@@ -1,0 +1,112 @@
+//! A managed server is only stopped for an upgrade after a backup, and its old data is kept for a week.
+
+use common::id::ApplicationId;
+use common::manifest::service::POSTGRES;
+use common::time::Span;
+use pacemaker_core::command::{Command, NoteUpgrade, RejectionCode, UpgradeServer};
+use pacemaker_core::records::applications::Application;
+use pacemaker_core::records::backups::BackupLocation;
+use pacemaker_core::records::upgrades::MajorVersions;
+use pacemaker_core::services::UpgradeOutcome;
+
+use super::lost_data::{SHOP, lead_for, name, note, shop};
+use crate::world::{Behaviour, World};
+
+const SERVER: ApplicationId = ApplicationId(2);
+const DAY: u64 = 24 * 60 * 60;
+
+fn upgrade(undo: bool) -> Command {
+    Command::UpgradeServer(UpgradeServer {
+        application: SHOP,
+        service: name(),
+        undo,
+    })
+}
+
+fn step(world: &World, outcome: UpgradeOutcome) -> Command {
+    let (_, upgrade) = world.state.upgrade_of(SERVER).unwrap();
+    Command::NoteUpgrade(NoteUpgrade {
+        server: SERVER,
+        order: upgrade.order,
+        step: upgrade.step,
+        outcome,
+    })
+}
+
+fn take(world: &mut World, outcome: UpgradeOutcome) {
+    world.apply(&step(world, outcome)).unwrap();
+}
+
+fn server(world: &World) -> &Application {
+    world.state.applications().get(&SERVER).unwrap()
+}
+
+fn failure(world: &World) -> Option<String> {
+    let orders = server(world).backups.values().next()?;
+    orders.ended.clone()?.failure
+}
+
+/// A cluster in which an upgrade waits for its backup.
+fn backing_up() -> World {
+    let (mut world, spec) = shop(1, POSTGRES);
+    world.deploy(&spec, Behaviour::Good, true).unwrap();
+    lead_for(&mut world, 10_000);
+    world.apply(&upgrade(false)).unwrap();
+    let versions = MajorVersions { from: 15, to: 17 };
+    take(&mut world, UpgradeOutcome::Possible(versions));
+    world
+}
+
+fn switching() -> World {
+    let mut world = backing_up();
+    let package = world.upload("backup");
+    note(&mut world, Ok(Some((package, BackupLocation::Pacemakers))));
+    take(&mut world, UpgradeOutcome::Done);
+    world
+}
+
+#[test]
+fn server_is_not_stopped_without_a_backup() {
+    let mut world = backing_up();
+    let early = world.apply(&step(&world, UpgradeOutcome::Done));
+    let second = world.apply(&upgrade(false));
+
+    note(&mut world, Err("no space".to_owned()));
+    take(&mut world, UpgradeOutcome::Done);
+
+    assert_eq!(early.unwrap_err().code, RejectionCode::Busy);
+    assert_eq!(second.unwrap_err().code, RejectionCode::Busy);
+    assert!(!server(&world).is_held && server(&world).upgrade.is_none());
+    let why = "could not make a backup first: no space";
+    assert_eq!(failure(&world).as_deref(), Some(why));
+}
+
+#[test]
+fn old_data_is_kept_for_a_week_even_if_the_swap_was_not_reported() {
+    let mut world = switching();
+    assert!(server(&world).is_held);
+
+    take(&mut world, UpgradeOutcome::Failed("killed".to_owned()));
+    assert!(!server(&world).is_held);
+    take(&mut world, UpgradeOutcome::Serving(17));
+
+    assert!(server(&world).upgrade.is_none() && failure(&world).is_none());
+    let expired = |days| {
+        let then = world.now.after(Span::seconds(days * DAY));
+        world.state.expired_old_data(then).len()
+    };
+    assert_eq!([expired(6), expired(7)], [0, 1]);
+}
+
+#[test]
+fn failed_upgrade_leaves_nothing_to_go_back_to() {
+    let mut world = switching();
+
+    take(&mut world, UpgradeOutcome::Failed("no space".to_owned()));
+    take(&mut world, UpgradeOutcome::Serving(15));
+
+    assert!(failure(&world).unwrap().ends_with("because no space"));
+    assert_eq!(world.state.expired_old_data(world.now).len(), 1);
+    let refusal = world.apply(&upgrade(true)).unwrap_err();
+    assert_eq!(refusal.code, RejectionCode::Invalid);
+}

@@ -1,0 +1,45 @@
+//! Upgrades of managed servers.
+
+use std::sync::Arc;
+
+use common::api::NoQuery;
+use common::api::services::OrderAccepted;
+use common::api::upgrades::{DELETE_OLD_DATA, UPGRADE, UpgradeRequest};
+use common::id::{ApplicationId, ServiceName};
+use pacemaker_core::command::{Command, DeleteOldData, UpgradeServer};
+
+use crate::http::Api;
+use crate::http::endpoint::{Call, Route, typed};
+use crate::http::error::ApiResult;
+use crate::http::services::last_order_of_files;
+
+pub(crate) fn endpoints() -> Vec<Route> {
+    vec![
+        typed(&UPGRADE, upgrade),
+        typed(&DELETE_OLD_DATA, delete_old_data),
+    ]
+}
+
+async fn upgrade(
+    api: Arc<Api>,
+    call: Call<(ApplicationId, ServiceName), NoQuery, UpgradeRequest>,
+) -> ApiResult<OrderAccepted> {
+    let (application, service) = call.path;
+    let command = Command::UpgradeServer(UpgradeServer {
+        application,
+        service: service.clone(),
+        undo: call.body.undo,
+    });
+    api.propose(call.key.once(command)).await?;
+    last_order_of_files(&api, application, &service)
+}
+
+async fn delete_old_data(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<()> {
+    let (application, service) = call.path;
+    let command = Command::DeleteOldData(DeleteOldData {
+        application,
+        service,
+    });
+    api.propose(call.key.once(command)).await?;
+    Ok(())
+}
