@@ -75,7 +75,7 @@ pub(crate) async fn run(
         {
             let service = &service.name;
             connection.progress.line(&format!(
-                "A final backup of `{service}` is kept for a week. To get the data back, deploy `{name}` again and run `pm service restore {typed} {service}`."
+                "A final backup of `{service}` is kept for a week. To get the data back, deploy `{name}` again, and restore the backup that `pm service show {typed} {service}` then lists."
             ));
         }
     }

@@ -200,7 +200,7 @@ pub(super) async fn delete(
     deleted.await.map_err(connection.failed(doing))?;
     connection.output.result(&json!({}), |_| {
         let kept = has_backup.then(|| {
-            format!(" A final backup is kept for a week: add `{service}` again, and run `pm service restore {} {service}`.", typed_application(&application))
+            format!(" A final backup is kept for a week: add `{service}` again, and restore the backup that `pm service show {} {service}` then lists.", typed_application(&application))
         });
         format!("Deleting `{service}` of `{name}`.{}", kept.unwrap_or_default())
     })

@@ -46,6 +46,9 @@ impl Shared {
             let began = began.await?;
             tracing::info!(job = %assigned.job, "release or one-off commands started");
             let done = self.run_commands(assigned, &directory, cancelled).await;
+            // Commands that fail may have replaced kept files too.
+            let written = directory.clone();
+            keep::blocking(move || keep::save_replaced(&written)).await?;
             // When the agent shuts down, it ends the commands.
             done.map_err(|failure| match self.shutdown.is_cancelled() {
                 true => interrupted(assigned),
@@ -71,7 +74,7 @@ impl Shared {
     }
 }
 
-/// Saves kept files that the commands replaced. Fails if release commands have written a database that is not kept.
+/// Fails if release commands have written a database that is not kept.
 async fn check_written(
     assigned: &AssignedBuild,
     directory: WorkDirectory,
@@ -79,7 +82,6 @@ async fn check_written(
 ) -> Result<(), Failure> {
     let subject = assigned.is_release.then(|| assigned.subject.clone());
     let checked = keep::blocking(move || {
-        keep::save_replaced(&directory)?;
         Ok(subject.map_or(Ok(()), |subject| {
             keep::check_no_lost_database(&directory, began, &subject)
         }))

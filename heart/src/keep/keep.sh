@@ -8,6 +8,9 @@ exists() { [[ -e $1 || -L $1 ]]; }
 is_directory() { [[ -d $1 && ! -L $1 ]]; }
 discard() { if is_directory "$1"; then chmod -R u+rwX -- "$1"; fi; rm -rf -- "$1"; }
 
+# The newer of a file and its SQLite log, which gets the writes until a checkpoint.
+newest() { if [[ $1-wal -nt $1 ]]; then printf %s "$1-wal"; else printf %s "$1"; fi; }
+
 # Moves the entries of directory $1 that $2 lacks there; with `newer` also those that are newer.
 # An SQLite database and its journal only move together.
 merge() {
@@ -19,7 +22,7 @@ merge() {
       continue
     elif is_directory "$from" && is_directory "$to"; then
       merge "$from" "$to" "$3"
-    elif ! exists "$to" || [[ $3 == newer && -f $to && -f $from && $from -nt $to ]]; then
+    elif ! exists "$to" || [[ $3 == newer && -f $to && -f $from && $(newest "$from") -nt $(newest "$to") ]]; then
       if is_directory "$from"; then chmod u+w -- "$from"; fi
       for ending in -wal -shm -journal; do
         if [[ -f $from && -f $from$ending ]]; then
@@ -54,10 +57,16 @@ collect() {
   merge "$stage/one" "$stage/all" newer
 }
 
-# Moves what was collected into the store, once it is on disk. Files that the store has are never replaced.
+# Moves what was collected into the store, once it is on disk. Files that the store has are never replaced: the
+# collected ones with the same names are set aside.
 store() {
   sync -f -- "$store"
   merge "$stage/all" "$store" missing
+  if [[ -n $(find "$stage/all" ! -type d -print -quit) ]]; then
+    local aside=.pm-not-carried-$EPOCHSECONDS-$$
+    mv -T -- "$stage/all" "$store/$aside"
+    echo "some files were kept before, and stay as they are; the instance's own are in $store/$aside" >&2
+  fi
   discard "$stage"
   sync -f -- "$store"
 }
@@ -93,6 +102,9 @@ place() {
     fi
   done
 }
+
+# An incomplete copy must not keep the disk full.
+trap 'if (($?)) && [[ $step == first || $step == collect ]]; then discard "$stage"; fi' EXIT
 
 case $step in
   first) discard "$stage"; collect "$@" ;;

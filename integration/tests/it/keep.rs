@@ -88,6 +88,27 @@ async fn release_commands_migrate_the_database_of_the_running_version_or_fail() 
     assert!(refused.contains("pm keep notes db.sqlite3"), "{refused}");
     deployed.success()?;
     assert_eq!(counts(&dev, "/").await?, "2 0 0");
+
+    // A path is dropped by mistake and kept again. Neither the stored file nor the newer one is lost.
+    let plain = notes()?;
+    let dropped = dev.pm(&["deploy", plain.argument()?]).await?.success()?;
+    assert!(
+        dropped.stderr.contains("no longer keeps `db.sqlite3`"),
+        "{}",
+        dropped.stderr
+    );
+    assert_eq!(counts(&dev, "/add").await?, "1 1 1");
+    dev.pm(&["keep", "notes", "db.sqlite3"]).await?.success()?;
+    assert_eq!(counts(&dev, "/").await?, "2 0 0");
+    let list = [
+        "run",
+        "notes",
+        "--",
+        "sh",
+        "-c",
+        "ls /data/kept/.pm-not-carried-*",
+    ];
+    assert_eq!(dev.pm(&list).await?.success()?.stdout, "db.sqlite3\n");
     dev.passed();
     Ok(())
 }

@@ -30,6 +30,8 @@ const MEGABYTE: u64 = 1 << 20;
 #[derive(Clone, Copy)]
 pub(super) enum Room {
     Disk,
+    /// Twice the size: a server also logs what it loads, and no user watches a test.
+    DiskForTest,
     Memory,
 }
 
@@ -159,10 +161,14 @@ impl BackupKeeper {
             return Ok(());
         };
         let (free, what) = match room {
-            Room::Disk => (load.disk_available, "disk space"),
+            Room::Disk | Room::DiskForTest => (load.disk_available, "disk space"),
             Room::Memory => (load.memory_available, "memory"),
         };
-        let needed = backup.restored_size.unwrap_or(backup.content.size);
+        let size = backup.restored_size.unwrap_or(backup.content.size);
+        let needed = match room {
+            Room::DiskForTest => size.saturating_mul(2),
+            Room::Disk | Room::Memory => size,
+        };
         if free >= needed.saturating_add(DISK_KEPT_BYTES) {
             return Ok(());
         }

@@ -114,16 +114,12 @@ impl BackupKeeper {
 
     /// For a nightly backup, the space that all of them take on this disk, and may take.
     async fn nightly_room(&self, due: &DueBackup) -> Option<(NightlyUsage, u64)> {
-        let nightly = BackupOrder {
-            order: due.order.order,
-            ..BackupOrder::default()
-        };
         let usage = |state: &State| state.nightly_usage(due.application, &due.service);
         let usage = self
             .one_offs
             .replica
             .read(usage)
-            .filter(|_| due.order == nightly)?;
+            .filter(|_| due.order.is_scheduled_backup())?;
         let store = self.packages.store.clone();
         let free = tokio::task::spawn_blocking(move || store.free_bytes())
             .await

@@ -146,7 +146,10 @@ impl BackupKeeper {
         let mut words = vec!["test"];
         match test.depth {
             TestDepth::Schema => words.push("--schema"),
-            TestDepth::Full => self.check_room(&attempt, &test.backup, Room::Disk).await?,
+            TestDepth::Full => {
+                self.check_room(&attempt, &test.backup, Room::DiskForTest)
+                    .await?
+            }
         }
         let database = transfer.prepare(NUMBER).await?;
         words.extend(

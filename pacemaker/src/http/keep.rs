@@ -5,6 +5,7 @@ use std::sync::Arc;
 use common::api::NoQuery;
 use common::api::keep::{CHANGE, KeepChanged, KeepRequest};
 use common::application::{HOME, ServiceSpec, VersionSpec};
+use common::assignment::DISK_KEPT_BYTES;
 use common::id::{ApplicationId, NodeId, WorkspaceStub};
 use common::keep::{self, KeptPath};
 use common::manifest::Notice;
@@ -43,6 +44,7 @@ async fn change(
     });
     if !call.body.remove {
         check_hearts(&api).await?;
+        check_room(&api, Some(call.path)).await?;
     }
     let outcome = api.propose(call.key.once(command)).await?;
     let job = matches!(outcome, Outcome::Job { .. }).then(|| job_started(&outcome, Vec::new()));
@@ -77,6 +79,41 @@ async fn check_hearts(api: &Api) -> ApiResult<()> {
     older.first().map_or(Ok(()), |node| Err(too_old(*node)))
 }
 
+/// Refuses to begin a carry-over whose copy would not fit, because the instances could not start until it does.
+async fn check_room(api: &Api, id: Option<ApplicationId>) -> ApiResult<()> {
+    let sightings = api.leader.sightings().await;
+    let sightings = sightings.map_err(|_| ProposeError::NoLeader)?;
+    let writers = |state: &State| {
+        Some(
+            state
+                .applications()
+                .get(&id?)?
+                .current_version()?
+                .instances
+                .clone(),
+        )
+    };
+    let writers = api.replica.read(writers).unwrap_or_default();
+    for (node, heart) in &sightings.hearts {
+        let instances = heart
+            .report
+            .instances
+            .iter()
+            .filter(|one| writers.contains(&one.id));
+        let unkept = instances
+            .flat_map(|one| &one.usage)
+            .flat_map(|usage| &usage.unkept);
+        let needed: u64 = unkept.map(|files| files.bytes).sum();
+        if needed > 0 && heart.report.load.disk_available < needed.saturating_add(DISK_KEPT_BYTES) {
+            return Err(refusal(&format!(
+                "a copy of the {} MB that its instances have written does not fit on node {node}: free some disk space there",
+                needed.div_ceil(1 << 20)
+            )));
+        }
+    }
+    Ok(())
+}
+
 fn too_old(node: NodeId) -> Failure {
     refusal(&format!(
         "node {node} runs an older `pm`, which ignores `keep`: upgrade it first"
@@ -96,17 +133,18 @@ pub(super) async fn check_move(api: &Api, id: ApplicationId, node: NodeId) -> Ap
 }
 
 /// Adds the paths of `pm keep` to a new version, and the `suggested` ones unless the application is better off without
-/// them. Returns a notice about suggestions that the current version does not keep.
+/// them. Returns notices about the differences from the current version that its manifest does not show.
 pub(super) async fn complete(
     api: &Api,
     workspace: &WorkspaceStub,
     spec: &mut VersionSpec,
     suggested: &[KeptPath],
-) -> ApiResult<Option<Notice>> {
-    let (added, current, obstacle) = api.replica.read(|state| {
+) -> ApiResult<Vec<Notice>> {
+    let (id, added, current, obstacle) = api.replica.read(|state| {
         let application = state.deployed_to(workspace, &spec.application);
         let current = application.and_then(Application::current_version);
         (
+            application.map(|one| one.id),
             application.map_or_else(Vec::new, |one| one.keep.clone()),
             current.map_or_else(Vec::new, |one| one.spec.keep.clone()),
             obstacle(state, application, spec),
@@ -121,29 +159,52 @@ pub(super) async fn complete(
         check_hearts(api).await?;
     }
     new.retain(|path| !path.is_in(&spec.keep));
-    if new.is_empty() {
-        return Ok(None);
+    let mut messages = Vec::new();
+    if !new.is_empty() {
+        messages.push(suggest(api, spec, &new, obstacle).await?);
     }
+    if spec.keep.iter().any(|path| !path.is_in(&current)) {
+        check_room(api, id).await?;
+    }
+    let dropped = current.into_iter().filter(|path| !path.is_in(&spec.keep));
+    let dropped: Vec<KeptPath> = dropped.collect();
+    if !dropped.is_empty() {
+        messages.push(format!(
+            "this version no longer keeps {}, and starts with the package's files there. The data stays in the service `{}`: `pm keep` with the same paths brings it back",
+            keep::in_words(&dropped),
+            keep::SERVICE
+        ));
+    }
+    let notice = |message| Notice {
+        line: 1,
+        path: keep::KEY.to_owned(),
+        message,
+    };
+    Ok(messages.into_iter().map(notice).collect())
+}
+
+/// Keeps suggested paths unless there is an obstacle, and says what was decided.
+async fn suggest(
+    api: &Api,
+    spec: &mut VersionSpec,
+    new: &[KeptPath],
+    obstacle: Option<&'static str>,
+) -> ApiResult<String> {
     let obstacle = match obstacle {
         None if !older_hearts(api).await?.is_empty() => Some(NOT_UPGRADED),
         obstacle => obstacle,
     };
-    let paths = keep::in_words(&new);
-    let message = if let Some(obstacle) = obstacle {
+    let paths = keep::in_words(new);
+    Ok(if let Some(obstacle) = obstacle {
         format!("not keeping {paths}, because {obstacle}; `pm keep` overrides this")
     } else {
-        let kept = spec.keep_also(&new);
+        let kept = spec.keep_also(new);
         kept.map_err(|error| refusal(&error.to_string()))?;
         format!(
             "keeping {paths} from now on, so later versions do not replace the files there: {}",
             keep::COST
         )
-    };
-    Ok(Some(Notice {
-        line: 1,
-        path: keep::KEY.to_owned(),
-        message,
-    }))
+    })
 }
 
 const NOT_UPGRADED: &str = "some nodes run an older `pm`";

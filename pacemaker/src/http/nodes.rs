@@ -113,7 +113,7 @@ async fn assignment(
                 addresses.complete(subject);
             }
             if caller.user().is_none() {
-                old_hearts::refuse_shared_directories(&mut assignment, &headers);
+                old_hearts::refuse_new_directories(&mut assignment, &headers);
             }
             Ok(Some(assignment))
         })?;

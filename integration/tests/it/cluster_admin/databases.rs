@@ -80,7 +80,7 @@ async fn leader_that_dies_at_any_step_leaves_one_database_or_none() -> Result<()
 
         gate.close_after(messages);
         admin
-            .pm(&["delete", "shop", "--yes", "--detach"])
+            .pm(&["delete", "shop", "--yes", "--detach", "--no-backup"])
             .await?
             .success()?;
         let was_removed = eventually("it is gone, or who removes it stopped", || async {

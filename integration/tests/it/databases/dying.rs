@@ -61,7 +61,7 @@ async fn one_account_is_made_and_none_is_left_whenever_the_leader_dies() -> Resu
 
         // The deployment has some more to do when the application answers.
         eventually("the application can be deleted", || async {
-            let delete = ["delete", "shop", "--yes", "--detach"];
+            let delete = ["delete", "shop", "--yes", "--detach", "--no-backup"];
             dev.pm(&delete).await.ok()?.success().ok()
         })
         .await?;

@@ -61,6 +61,7 @@ impl State {
                 ),
             ));
         };
+        self.check_writers(application, version, record.node.id)?;
         application.data_node = node;
         let key = Some(record.node.description.key.as_str());
         version.follow_data(key);

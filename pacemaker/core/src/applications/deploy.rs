@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use common::api::VersionState;
-use common::application::VersionSpec;
+use common::application::{ServiceSpec, VersionSpec};
 use common::assignment::PackageReference;
 use common::digest::Digest;
 use common::id::{ApplicationId, VersionId, VersionNumber, WorkspaceStub};
@@ -288,6 +288,7 @@ impl Transition<'_> {
 
     /// Drops the oldest unreferenced versions beyond the limit.
     pub(crate) fn prune_versions(&mut self, id: ApplicationId) {
+        let protocol = self.state.protocol;
         let Some(application) = self.application(id) else {
             return;
         };
@@ -298,6 +299,9 @@ impl Transition<'_> {
                 .versions
                 .values()
                 .filter(|version| version.number != newest && is_removable(application, version))
+                .filter(|version| {
+                    protocol < ProtocolVersion::THIRD || !is_last_user(application, version)
+                })
                 .min_by_key(|version| {
                     let is_restart = version.repeats.is_some() && version.change.is_none();
                     (!is_restart, version.number)
@@ -310,6 +314,18 @@ impl Transition<'_> {
         }
         self.release_claims(id);
     }
+}
+
+/// True if no later version has the credentials of one of its services, which backups and exports need.
+fn is_last_user(application: &Application, version: &Version) -> bool {
+    let is_last = |service: &ServiceSpec| {
+        let last = application.versions.values().rfind(|one| {
+            let credentials = one.credentials.as_ref();
+            credentials.is_some_and(|all| all.contains_key(service.name.as_str()))
+        });
+        service.has_data() && last.is_some_and(|last| last.number == version.number)
+    };
+    application.services.iter().any(is_last)
 }
 
 /// True if nothing refers to a version, so its record may be dropped.

@@ -187,6 +187,32 @@ impl State {
         self.application_by_name(self.workspace_by_stub(workspace)?.id, name)
     }
 
+    /// Refuses new kept paths on a node where none of the instances runs whose files would be carried over.
+    pub(super) fn check_writers(
+        &self,
+        application: &Application,
+        version: &Version,
+        node: NodeId,
+    ) -> Result<(), Rejection> {
+        let current = application.current_version();
+        let current = current.filter(|one| !one.keeps_all(&version.spec.keep));
+        let writers = current.into_iter().flat_map(|one| self.instances_of(one));
+        let nodes: Vec<NodeId> = writers
+            .filter(|one| one.assigned)
+            .map(|one| one.node)
+            .collect();
+        let Some(other) = nodes.first().filter(|_| !nodes.contains(&node)) else {
+            return Ok(());
+        };
+        let why = format!(
+            "the kept paths would be on {}, so the files that `{}` has written on {} would be lost: copy them with `pm exec`, scale the application to 0, and try again",
+            self.node_in_words(node),
+            application.name,
+            self.node_in_words(*other),
+        );
+        Err(reject(RejectionCode::Invalid, why))
+    }
+
     /// The nodes on which the current version runs, that of the oldest instance of the first type first.
     #[must_use]
     pub fn nodes_of_writers(&self, application: &Application) -> Vec<NodeId> {
@@ -248,6 +274,15 @@ impl Transition<'_> {
             if !version.keeps_all(&carry_over.paths) && version.keep_also(&carry_over.paths) {
                 carry_over.stopping.extend(&version.instances);
             }
+        }
+        // An earlier carry-over may not have happened yet. Hearts know which paths they have copied.
+        let earlier = std::mem::take(&mut application.carry_over);
+        if earlier
+            .writers
+            .iter()
+            .any(|id| carry_over.writers.contains(id))
+        {
+            carry_over.paths.extend(earlier.paths);
         }
         application.carry_over = carry_over;
         application.handover = true;

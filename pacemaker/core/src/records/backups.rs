@@ -163,6 +163,18 @@ pub struct BackupOrder {
     pub by: Option<String>,
 }
 
+impl BackupOrder {
+    /// True for a backup that no user has requested.
+    #[must_use]
+    pub fn is_scheduled_backup(&self) -> bool {
+        let scheduled = Self {
+            order: self.order,
+            ..Self::default()
+        };
+        *self == scheduled
+    }
+}
+
 /// The buckets that have backups, and the one for new backups. A replaced bucket is remembered as long as it has some.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Buckets {

@@ -76,19 +76,25 @@ impl Transition<'_> {
 }
 
 impl Backups {
-    /// Drops the oldest backups. Scheduled backups never displace those that users requested, and while test restores
-    /// fail, the last backup that passed one stays.
+    /// Drops the oldest backups. Scheduled backups never displace those that users requested, and the last backup
+    /// that passed a full test restore stays until another one has.
     pub(super) fn prune(&mut self, protocol: ProtocolVersion) {
         let planned = self.plan.map_or(BACKUPS_KEPT, |plan| plan.keep);
         let requested = planned.max(BACKUPS_KEPT);
         let (mut has_planned, mut has_requested) = (0, 0);
         let last_good = self.last_good();
+        // After several deletions, the first backup has the real data, and later ones often that of an empty service.
+        let mut finals = self
+            .kept
+            .iter()
+            .filter(|one| one.occasion == Some(BackupOccasion::Deletion));
+        let first_final = finals.next().map(|backup| backup.number);
         let mut occasions = Vec::new();
         self.kept.reverse();
         self.kept.retain(|backup| {
             if let Some(occasion) = backup
                 .occasion
-                .filter(|one| *one != BackupOccasion::Deletion)
+                .filter(|_| first_final != Some(backup.number))
             {
                 occasions.push(occasion);
                 let same = occasions.iter().filter(|one| **one == occasion);
@@ -96,12 +102,12 @@ impl Backups {
             }
             let is_requested = backup.by.is_some() && protocol >= ProtocolVersion::THIRD;
             let (count, most) = match is_requested {
-                _ if backup.expires.is_some() || last_good == Some(backup.number) => return true,
+                _ if backup.expires.is_some() => return true,
                 true => (&mut has_requested, requested),
                 false => (&mut has_planned, planned),
             };
             *count = u32::saturating_add(*count, 1);
-            *count <= most
+            *count <= most || last_good == Some(backup.number)
         });
         self.kept.reverse();
     }

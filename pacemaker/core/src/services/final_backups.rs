@@ -76,12 +76,11 @@ impl State {
             self.check_not_moving(application, service)?;
             let backups = application.backups.get(service);
             let wanted = backups.and_then(|backups| backups.wanted.as_ref());
-            // A backup that is being made becomes the final one.
-            let order = BackupOrder {
-                occasion: wanted.and_then(|wanted| wanted.occasion),
-                ..BackupOrder::default()
-            };
-            application.is_new_order(service, &order)?;
+            // The final backup takes the place of a scheduled one, whose data may be hours old by now.
+            let is_scheduled = wanted.is_some_and(BackupOrder::is_scheduled_backup);
+            if !is_scheduled {
+                application.is_new_order(service, &final_order())?;
+            }
         }
         Ok(!services.is_empty())
     }
@@ -90,6 +89,13 @@ impl State {
     pub(super) fn is_being_deleted(&self, application: &Application) -> bool {
         let job = self.running_job(application);
         job.is_some_and(|record| record.job.kind == JobKind::Delete)
+    }
+}
+
+fn final_order() -> BackupOrder {
+    BackupOrder {
+        occasion: Some(BackupOccasion::Deletion),
+        ..BackupOrder::default()
     }
 }
 
@@ -127,21 +133,8 @@ impl Transition<'_> {
     pub(crate) fn order_final_backups(&mut self, id: ApplicationId) {
         let application = self.state.applications.get(&id);
         let services = application.map(|one| self.state.finally_backed_up(one));
-        let occasion = Some(BackupOccasion::Deletion);
         for service in services.unwrap_or_default() {
-            match self
-                .backups(id, &service)
-                .and_then(|one| one.wanted.as_mut())
-            {
-                Some(wanted) => wanted.occasion = occasion,
-                None => {
-                    let order = BackupOrder {
-                        occasion,
-                        ..BackupOrder::default()
-                    };
-                    self.give_order(id, &service, order);
-                }
-            }
+            self.give_order(id, &service, final_order());
         }
     }
 

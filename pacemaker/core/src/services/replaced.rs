@@ -57,6 +57,10 @@ impl LogCommand for DeleteBackup {
             return Err(reject(RejectionCode::Busy, why));
         }
         backups.kept.retain(|kept| kept.number != self.number);
+        // The alarm about a backup that failed its test ends with that backup.
+        backups
+            .tested
+            .take_if(|test| test.backup == self.number && test.failure.is_some());
         if let BackupLocation::Beside { order, .. } = backup.place {
             backups.discarded.insert(order);
         }

@@ -81,6 +81,7 @@ impl LogCommand for NoteTestRestore {
                 backups.proven = Some(test.clone());
             }
             backups.tested = Some(test);
+            backups.prune(ProtocolVersion::THIRD);
         }
         Ok(Outcome::Done)
     }
@@ -92,11 +93,9 @@ impl Backups {
         self.tested.as_ref().filter(|test| test.failure.is_some())
     }
 
-    /// While tests fail, the number of the last backup that passed a full one.
+    /// The number of the last backup that passed a full test.
     pub(super) fn last_good(&self) -> Option<u64> {
-        self.failed_test()
-            .and(self.proven.as_ref())
-            .map(|test| test.backup)
+        self.proven.as_ref().map(|test| test.backup)
     }
 
     /// The last test, and the last full one that succeeded, if that is another.

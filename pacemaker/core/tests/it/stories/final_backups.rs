@@ -7,7 +7,9 @@ use common::id::{ApplicationId, ApplicationName, JobId};
 use common::job::{JobState, StepName};
 use pacemaker_core::command::{
     AbortJob, Command, DeleteApplication, DeleteWithoutBackup, ExpireFinalBackups, RecordServices,
+    RejectionCode,
 };
+use pacemaker_core::limits::VERSIONS_PER_APPLICATION_MAX;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::services::BackupTask;
 
@@ -137,4 +139,31 @@ fn backups_before_imports_only_displace_each_other() {
     }
 
     assert_eq!(numbers(&world), [1, 8, 9, 10]);
+}
+
+#[test]
+fn final_backup_replaces_a_scheduled_one_but_not_that_of_a_user() {
+    let mut world = world(195);
+    let requested = order(&mut world, BackupTask::Make, Some("laura"));
+    let refused = apply_as(&mut world, Command::DeleteApplication(HELLO), Some("laura"));
+    note(&mut world, requested, Ok(Some(BackupLocation::Pacemakers)));
+    let scheduled = order(&mut world, BackupTask::Make, None);
+
+    let (_, last) = delete(&mut world);
+
+    assert_eq!(refused.unwrap_err().code, RejectionCode::Busy);
+    assert!(last > scheduled);
+}
+
+#[test]
+fn service_that_the_manifest_dropped_many_versions_ago_gets_a_final_backup() {
+    let mut world = world(196);
+    let mut spec = with_files();
+    spec.services.clear();
+
+    for _ in 0..=VERSIONS_PER_APPLICATION_MAX {
+        world.deploy_well(&spec);
+    }
+
+    assert!(world.state.needs_final_backup(ApplicationId(1), &service()));
 }

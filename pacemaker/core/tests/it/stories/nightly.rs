@@ -185,4 +185,5 @@ fn failed_test_is_a_problem_and_keeps_the_last_good_backup_until_one_succeeds() 
     pass(&mut world, 6 * HOUR);
     note_test(&mut world, None);
     assert_eq!(world.state.problems_of_backups(world.now), [""; 0]);
+    assert_eq!(numbers(&world), [3, 4, 5, 6, 7, 8, 9]);
 }
