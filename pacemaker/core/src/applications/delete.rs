@@ -20,8 +20,8 @@ use super::checks::check_idle;
 use crate::limits::DELETED_APPLICATIONS_TOLD;
 use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::applications::{Application, VersionGoal, VersionTarget};
+use crate::records::jobs::FINAL_BACKUP_STEP;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
-use crate::services::final_backups::FINAL_BACKUP_STEP;
 use crate::state::State;
 use crate::transition::Transition;
 

@@ -5,9 +5,9 @@ use common::job::{JobKind, JobState};
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::jobs::FINAL_BACKUP_STEP;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::people::Scope;
-use crate::services::final_backups::FINAL_BACKUP_STEP;
 use crate::state::State;
 use crate::transition::Transition;
 

@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 use crate::records::applications::{VersionGoal, VersionTarget};
 use crate::records::settings::Sealed;
 
+/// The step of a deletion that makes final backups. Released clients could not read a job with a new kind of step.
+pub(crate) const FINAL_BACKUP_STEP: StepName = StepName::Package;
+
 /// A job, and what is needed to undo it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct JobRecord {

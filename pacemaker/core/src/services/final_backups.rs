@@ -8,7 +8,7 @@
 
 use common::api::backups::BackupOccasion;
 use common::id::{ApplicationId, ServiceName};
-use common::job::{JobFailure, JobKind, StepName};
+use common::job::{JobFailure, JobKind};
 use common::protocol::ProtocolVersion;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -17,13 +17,11 @@ use crate::limits::{FINAL_BACKUPS_MAX, MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
 use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupOrder, Backups, FinalBackup};
+use crate::records::jobs::FINAL_BACKUP_STEP;
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::text::head;
 use crate::transition::Transition;
-
-/// The step of a deletion that makes the backups. Released clients could not read a job with a new kind of step.
-pub(crate) const FINAL_BACKUP_STEP: StepName = StepName::Package;
 
 /// Drops the backups of deleted services that have been kept long enough.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
