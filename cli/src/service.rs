@@ -14,6 +14,7 @@ mod copy;
 mod empty;
 mod list;
 mod moving;
+mod recover;
 mod restore;
 mod store;
 mod transfer;

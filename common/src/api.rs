@@ -22,6 +22,7 @@ pub mod offers;
 pub mod packages;
 pub mod people;
 mod problem;
+pub mod recovery;
 pub mod repositories;
 pub mod routes;
 pub mod runs;

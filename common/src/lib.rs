@@ -47,4 +47,5 @@ pub mod shared_directory;
 pub mod statistics;
 pub mod text;
 pub mod time;
+pub mod wal_archive;
 pub mod workspace;

@@ -14,6 +14,7 @@ mod mariadb;
 mod missing;
 mod postgres;
 mod redis;
+mod replay;
 mod upgrade;
 
 use std::env;
@@ -76,6 +77,9 @@ struct ServerSettings {
 /// Executes the server that the arguments name, or runs a task on its data.
 #[must_use]
 pub fn main() -> ExitCode {
+    if env::args_os().nth(2).is_some_and(|word| word == "replay") {
+        return replay::main();
+    }
     let why = if env::args_os().nth(2).is_some_and(|word| word == "task") {
         let words = env::args_os().skip(3);
         let words: Vec<String> = words.map(|word| word.display().to_string()).collect();

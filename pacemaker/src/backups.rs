@@ -12,10 +12,13 @@
 //! dies before it has recorded a result, the next one starts again: half a backup is never used, and restoring twice
 //! has the same result as restoring once.
 
+mod archive;
 mod arrival;
 pub(crate) mod bucket;
+mod chain;
 mod client;
 mod gzip;
+mod recovery;
 mod restore;
 mod storage;
 mod test_restore;
@@ -42,8 +45,10 @@ use crate::raft::Proposer;
 use crate::services::Transfer;
 use pacemaker_core::records::backups::BackupLocation;
 
+pub(crate) use self::archive::Archiver;
 use self::client::output;
 use self::gzip::packed;
+pub(crate) use self::recovery::Recoveries;
 pub(crate) use self::storage::read;
 pub(crate) use self::test_restore::TestRestores;
 pub(crate) use self::upgrade::{OldDataDeletions, Upgrades};

@@ -32,6 +32,7 @@ mod packages;
 mod peer;
 mod people;
 mod protocol;
+mod recovery;
 mod replicas;
 mod reports;
 mod repositories;

@@ -44,6 +44,7 @@ use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::services::Offer;
 
 pub(crate) use self::beside::{DataBeside, Swap};
+pub(crate) use self::postgres::wal::{LogState, WalReader};
 pub(crate) use self::providing::Providing;
 pub(crate) use self::transfer::{Content, Taking, Transfer};
 

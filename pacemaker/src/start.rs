@@ -16,7 +16,9 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-use crate::backups::{BackupKeeper, Discards, OldDataDeletions, TestRestores, Upgrades, Upkeep};
+use crate::backups::{
+    Archiver, BackupKeeper, Discards, OldDataDeletions, Recoveries, TestRestores, Upgrades, Upkeep,
+};
 use crate::blobs::{Blobs, CronLogs, Packages};
 use crate::certificates::CertificateKeeper;
 use crate::config::Config;
@@ -232,6 +234,8 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
     tasks.spawn(duties.clone().run(Upgrades(backups.clone())));
     tasks.spawn(duties.clone().run(OldDataDeletions(backups.clone())));
     tasks.spawn(duties.clone().run(backups.clone()));
+    tasks.spawn(duties.clone().run(Archiver::new(&backups)));
+    tasks.spawn(duties.clone().run(Recoveries(backups.clone())));
     tasks.spawn(duties.clone().run(Discards(backups.clone())));
     tasks.spawn(duties.clone().run(TestRestores(backups.clone())));
     tasks.spawn(duties.clone().run(Upkeep(backups)));

@@ -67,9 +67,18 @@ impl OneOffs {
         task: DelegatedTask,
         input: impl Stream<Item = Bytes> + Send + 'static,
     ) -> Result<Doing, NotRun> {
+        self.run_task_except(Vec::new(), task, input).await
+    }
+
+    /// Starts a task on a node that is not among `tried`.
+    pub(crate) async fn run_task_except(
+        &self,
+        mut tried: Vec<NodeId>,
+        task: DelegatedTask,
+        input: impl Stream<Item = Bytes> + Send + 'static,
+    ) -> Result<Doing, NotRun> {
         // The input is only taken once a node has accepted the task.
         let input = Arc::new(Mutex::new(Some(input)));
-        let mut tried = Vec::new();
         let mut refusal = None;
         loop {
             let id = Self::number()?;

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use agent::now;
 use common::api::applications::ServiceView;
+use common::api::recovery::ArchiveView;
 use common::api::services::{OrderView, SIZES};
 use common::api::{ApplicationView, NoQuery};
 use common::id::{ApplicationName, ServiceName};
 use futures_util::future::join_all;
 use serde::Serialize;
 
-use super::{ServiceTarget, find};
+use super::{ServiceTarget, find, recover};
 use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::output::{ago, table, until};
@@ -114,6 +115,8 @@ struct Shown {
     service: ServiceView,
     #[serde(skip_serializing_if = "Option::is_none")]
     bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    archive: Option<ArchiveView>,
 }
 
 pub(super) async fn show(
@@ -123,7 +126,12 @@ pub(super) async fn show(
     let doing = format!("show a service of `{}`", target.application);
     let (application, service) = find(connection, target, &doing).await?;
     let bytes = sizes(connection, &application).await.remove(&service.name);
-    let shown = Shown { service, bytes };
+    let archive = recover::archive(connection, &application, &service).await;
+    let shown = Shown {
+        service,
+        bytes,
+        archive,
+    };
     connection
         .output
         .result(&shown, |shown| in_words(&application, shown))
@@ -133,6 +141,7 @@ fn in_words(application: &ApplicationView, shown: &Shown) -> String {
     let Shown {
         service,
         bytes: size,
+        archive,
     } = shown;
     let mut lines = vec![format!(
         "{} of {}: {}",
@@ -160,6 +169,7 @@ fn in_words(application: &ApplicationView, shown: &Shown) -> String {
     for test in &service.tests {
         lines.push(format!("tested   {}", test.in_words(now())));
     }
+    lines.extend(archive.iter().flat_map(recover::in_lines));
     let ended = service.ended.as_ref();
     if let Some(failure) = ended.and_then(|ended| Some((ended.at, ended.failure.as_ref()?))) {
         lines.push(format!("failed   {}: {}", ago(failure.0), failure.1));

@@ -1,7 +1,7 @@
 //! `pm service restore`: replaces a service's data with a backup, and keeps the old data for a week.
 //!
-//! This file chooses the backup and where it goes. See `copy` for `--into` and `--swap`, `upload` for `--file`, and
-//! `empty` for `--empty`.
+//! This file chooses the backup and where it goes. See `copy` for `--into` and `--swap`, `upload` for `--file`,
+//! `recover` for `--to`, and `empty` for `--empty`.
 
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ use common::manifest::service::FILESYSTEM;
 use serde_json::json;
 
 use super::backup::{follow, wait_for_backup};
-use super::{ServiceTarget, choose, copy, find, upload};
+use super::{ServiceTarget, choose, copy, find, recover, upload};
 use crate::confirm;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
@@ -25,6 +25,7 @@ use crate::suggestion::{typed_application, without_asking};
 #[command(after_long_help = "\
   pm service restore shop --backup 3               replaces the data with backup 3
   pm service restore shop --backup 3 --into check  restores it as the copy `check` next to the live data
+  pm service restore shop --to 14:05 --into check  does the same with the data of that time
   pm service shell shop check                      opens that copy
   pm service restore shop --swap check             makes it live
   pm service restore shop --file 3.gz              replaces the data with a downloaded backup")]
@@ -37,6 +38,9 @@ pub(crate) struct RestoreArguments {
     /// Restore a file that `pm service backup --download` or `pm service export` has written.
     #[arg(long, value_name = "FILE", conflicts_with = "backup")]
     file: Option<PathBuf>,
+    /// Restore a managed PostgreSQL as it was at this time: `14:05`, `2026-12-25 14:05:30`, RFC 3339, or `latest`.
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["backup", "file", "swap", "empty"])]
+    to: Option<String>,
     /// Restore as a copy with this name next to the live data; or, if this names an application, into that one.
     #[arg(long, value_name = "NAME")]
     into: Option<ServiceName>,
@@ -109,6 +113,10 @@ async fn choose_backup(
     let mut wanted = arguments.backup;
     if let Some(file) = &arguments.file {
         wanted = Some(upload::upload(connection, &service, file).await?);
+        service = find(connection, target, doing).await?;
+    }
+    if let Some(time) = &arguments.to {
+        wanted = Some(recover::run(connection, &service, time).await?);
         service = find(connection, target, doing).await?;
     }
     let mut backups = service.1.backups.iter();

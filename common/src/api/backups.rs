@@ -43,6 +43,8 @@ pub enum BackupOccasion {
     Clone,
     /// A user uploaded it.
     Upload,
+    /// It was recovered from the archive, and has the data of an earlier time.
+    Recovery,
 }
 
 /// A request for a backup that is kept for a week.

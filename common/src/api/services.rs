@@ -300,6 +300,7 @@ impl BackupView {
             (Some(BackupOccasion::Deletion), ..) => "before a deletion".to_owned(),
             (Some(BackupOccasion::Clone), ..) => "for a clone".to_owned(),
             (Some(BackupOccasion::Upload), ..) => "uploaded".to_owned(),
+            (Some(BackupOccasion::Recovery), ..) => "recovered to that time".to_owned(),
             (None, Some(_), _) => "replaced data".to_owned(),
             (None, None, Some(by)) => format!("by {by}"),
             (None, None, None) => "scheduled".to_owned(),

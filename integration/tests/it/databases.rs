@@ -10,6 +10,7 @@ mod heroku;
 mod managed;
 mod mysql;
 mod programs;
+pub(crate) mod recovery;
 mod redis;
 mod restores;
 pub(crate) mod servers;

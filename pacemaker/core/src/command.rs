@@ -74,6 +74,7 @@ commands! {
     releases::change { ChangeSettings }
     services { RecordServices }
     services::adoption { AdoptBackup }
+    services::archives { NoteArchive }
     services::attached { AddService, AttachService }
     services::backup_plans { PlanBackups }
     services::backups { OrderBackup, NoteBackup }
@@ -84,6 +85,7 @@ commands! {
     services::moves { MoveFiles }
     services::offers { ChangeOffer }
     services::old_data { DeleteOldData, NoteOldDataDeleted }
+    services::recovery { OrderRecovery, NoteRecovery }
     services::renewal { RenewServices }
     services::replaced { DeleteBackup }
     services::servers { MakeServer, RemoveServer }

@@ -71,6 +71,13 @@ pub const FINAL_BACKUPS_MAX: usize = 1_000;
 /// How long data is kept after a restore or an import has replaced it. People notice a wrong restore within days, and
 /// the data takes as much disk space as before.
 pub const REPLACED_DATA_KEPT: Span = Span::seconds(7 * 24 * 60 * 60);
+/// How far back a managed PostgreSQL can be recovered to any time: as far as the nightly backups reach.
+pub const RECOVERY_WINDOW: Span = Span::seconds(7 * 24 * 60 * 60);
+/// Stored files in the archive of one service, of about 300 bytes of state each. A week of constant writes has 170
+/// merged files, up to 60 that are not merged yet, and its base backups.
+pub const ARCHIVE_FILES_MAX: usize = 500;
+/// The bytes of one service's archive that pacemakers keep: four files of the largest size. A bucket has no limit.
+pub const ARCHIVE_MAX_BYTES: u64 = 4 << 30;
 /// Services that an administrator offers: a few servers, under a few names.
 pub const OFFERS_MAX: usize = 200;
 /// Certificates of hostnames, of about 6 kB each, which every router has: one for each application, and half as many

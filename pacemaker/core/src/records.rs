@@ -3,6 +3,7 @@
 //! Methods here only look at their own record. Rules, which need the whole state, are in the folder of each subject.
 
 pub mod applications;
+pub mod archives;
 pub mod backups;
 pub mod certificates;
 pub mod cluster;

@@ -8,6 +8,8 @@
 //! one repeats the work.
 
 pub(crate) mod adoption;
+mod archive_plans;
+pub(crate) mod archives;
 pub(crate) mod attached;
 pub(crate) mod backup_plans;
 pub(crate) mod backups;
@@ -21,6 +23,7 @@ mod nightly;
 pub(crate) mod offers;
 pub(crate) mod old_data;
 mod programs;
+pub(crate) mod recovery;
 pub(crate) mod renewal;
 pub(crate) mod replaced;
 pub(crate) mod servers;
@@ -50,6 +53,8 @@ use crate::releases::add_to;
 use crate::state::State;
 use crate::transition::Transition;
 
+pub use self::archive_plans::ArchiveGoal;
+pub use self::archives::ArchiveEvent;
 pub use self::backups::{BackupTask, DueBackup};
 pub use self::cleanup::{CleanupKind, ServiceCleanup};
 pub use self::moves::Arrival;

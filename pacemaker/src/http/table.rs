@@ -3,9 +3,9 @@
 use crate::http::endpoint::Route;
 use crate::http::{
     applications, backups, buckets, certificates, changes, clocks, cluster, crons, domains, git,
-    hostnames, imports, jobs, join, keep, nodes, offers, packages, people, replicas, reports,
-    repositories, routes, runs, runtimes, services, sessions, settings, statistics, tokens,
-    upgrades, user_tokens, why, workspaces,
+    hostnames, imports, jobs, join, keep, nodes, offers, packages, people, recovery, replicas,
+    reports, repositories, routes, runs, runtimes, services, sessions, settings, statistics,
+    tokens, upgrades, user_tokens, why, workspaces,
 };
 
 /// All endpoints.
@@ -39,6 +39,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         imports::endpoints,
         upgrades::endpoints,
         buckets::endpoints,
+        recovery::endpoints,
         settings::endpoints,
         statistics::endpoints,
         changes::endpoints,

@@ -2,6 +2,7 @@
 
 mod beside;
 mod extensions;
+pub(super) mod wal;
 
 use std::io;
 

@@ -17,7 +17,7 @@ use tokio::task::spawn_blocking;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 
 use super::beside::{DataBeside, Swap};
-use super::{Means, Provider, ServiceRequest, existing, provider};
+use super::{Means, Provider, ServiceRequest, WalReader, existing, provider};
 
 /// The buffer between a thread and the reader of its output.
 const PIPE_BYTES: usize = 256 * 1024;
@@ -99,6 +99,11 @@ impl Transfer {
     /// The size of the service in bytes, if its server reports it.
     pub(crate) async fn size(&self) -> io::Result<Option<u64>> {
         self.provider.size(self.order.clone()).await
+    }
+
+    /// Connects to a managed PostgreSQL server to read its files.
+    pub(crate) async fn wal_reader(&self) -> io::Result<WalReader> {
+        WalReader::open(&self.order).await
     }
 
     /// Reads the live data, or other data next to it.

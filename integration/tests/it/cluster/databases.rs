@@ -1,9 +1,10 @@
 //! Databases that the cluster runs, on machines that lose their power.
 
 use anyhow::{Context as _, Result};
-use integration::{NamespaceCluster, eventually};
+use integration::{NamespaceCluster, eventually, lasts};
 
 use super::THREE;
+use crate::databases::recovery::{SCHEDULE, Snapshot};
 use crate::databases::writer::{Writer, query};
 use crate::databases::{COUNT_IN_POSTGRES, POSTGRES, application, servers};
 
@@ -116,6 +117,52 @@ async fn database_keeps_what_it_acknowledged_when_power_is_cut_and_a_backup_what
     .await?;
     assert_ne!(other, machine);
     assert_eq!(query(&url, count).await, Some(written));
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn database_of_a_lost_machine_is_recovered_to_an_archived_time() -> Result<()> {
+    if std::env::var("PM_TEST_ROUNDS").is_err() || !servers::has_postgres()? {
+        return Ok(());
+    }
+    let cluster = NamespaceCluster::start_lifelike(&THREE, 3, MEBIBYTES).await?;
+    let Some(mut cluster) = cluster else {
+        return Ok(());
+    };
+    cluster
+        .deploy(&application("shop", POSTGRES, "true")?)
+        .await?;
+    let (machine, url) = place(&cluster).await?;
+    cluster.pm(&SCHEDULE).await?.success()?;
+    let archived = || async {
+        let shown = cluster
+            .pm(&["service", "show", "shop", "--format", "json"])
+            .await;
+        let shown: serde_json::Value = shown.ok()?.json().ok()?;
+        shown["archive"]["windows"][0]["until"].as_u64()
+    };
+    eventually("the archive has begun", archived).await?;
+    let snapshot = Snapshot::between_writes(&url).await?;
+    // The next round is due in a minute, which is as long as `eventually` waits.
+    lasts(std::time::Duration::from_secs(30)).await;
+    eventually("the time is archived", || async {
+        (archived().await? >= snapshot.time.0).then_some(())
+    })
+    .await?;
+
+    cluster.lose_power(&[machine]).await?;
+    give_up(&cluster, &cluster.node(machine)?.to_string()).await?;
+    let time = snapshot.time.to_string();
+    let restore = ["service", "restore", "shop", "--to", &time, "--yes"];
+    cluster.pm(&restore).await?.success()?;
+
+    let (other, url) = eventually("the application has another server", || async {
+        place(&cluster).await.ok().filter(|found| found.1 != url)
+    })
+    .await?;
+    assert_ne!(other, machine);
+    assert!(snapshot.is_live(&url).await);
     cluster.passed();
     Ok(())
 }

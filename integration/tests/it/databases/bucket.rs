@@ -85,6 +85,15 @@ async fn store(dev: &DevProcess, address: [&str; 2], secret: &str) -> Result<PmO
     PmOutput::with_input(&dev.directory().join("config"), &store, secret).await
 }
 
+/// Starts a server with a bucket, and keeps backups there.
+pub(super) async fn keep_backups(dev: &DevProcess) -> Result<()> {
+    let root = dev.directory().join("buckets");
+    fs::create_dir_all(root.join("backups"))?;
+    let endpoint = format!("http://{}", serve(&root).await?);
+    let stored = store(dev, ["s3://backups/cluster", &endpoint], SECRET).await?;
+    stored.success().map(drop)
+}
+
 #[tokio::test]
 async fn backups_in_a_bucket_are_deleted_only_if_the_cluster_gave_them_up() -> Result<()> {
     let dev = DevProcess::start().await?;

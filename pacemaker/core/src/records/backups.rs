@@ -9,6 +9,7 @@ use common::id::{ApplicationName, PluginName, ServiceName, WorkspaceId};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::records::archives::Archive;
 use crate::records::services::Move;
 use crate::records::settings::Sealed;
 
@@ -31,6 +32,9 @@ pub struct Backups {
     /// The last full test restore that succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proven: Option<TestRestore>,
+    /// The archived log of a managed PostgreSQL server.
+    #[serde(default, skip_serializing_if = "Archive::is_blank")]
+    pub archive: Archive,
     /// The number of the last order.
     pub orders: u64,
     /// The present order, if any.

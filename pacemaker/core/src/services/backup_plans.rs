@@ -176,6 +176,7 @@ impl State {
                 .kept
                 .iter()
                 .chain(wanted.filter_map(|wanted| wanted.restore.as_ref()))
+                .chain(backups.archive.files())
         });
         all.chain(self.final_backups.iter().map(|one| &one.backup))
     }

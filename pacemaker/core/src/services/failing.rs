@@ -40,7 +40,9 @@ impl State {
                 _ => format!("{} --workspace {workspace}", application.name),
             };
             let failing = self.failing_backups(application.id, now).into_iter();
-            failing.map(move |one| format!("{}: {}", application.name, one.in_words(&typed, now)))
+            let failing = failing.map(move |one| one.in_words(&typed, now));
+            let problems = failing.chain(application.problems_of_archives(now));
+            problems.map(|problem| format!("{}: {problem}", application.name))
         });
         all.collect()
     }

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use common::api::tokens::CreateToken;
 use common::api::{
     applications, backups, buckets, certificates, changes, cluster, crons, domains, git, imports,
-    instances, jobs, nodes, offers, packages, people, repositories, routes, runs, runtimes,
-    services, sessions, settings, statistics, tokens, upgrades, why, workspaces,
+    instances, jobs, nodes, offers, packages, people, recovery, repositories, routes, runs,
+    runtimes, services, sessions, settings, statistics, tokens, upgrades, why, workspaces,
 };
 use common::digest::Digest;
 use common::id::{NodeId, WorkspaceStub};
@@ -117,6 +117,8 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
         applications::DELETE_WITHOUT_BACKUP.path,
         User(Operator),
     ),
+    ("get", recovery::ARCHIVE.path, User(Viewer)),
+    ("put", recovery::RECOVER.path, User(Developer)),
     ("post", imports::BEGIN.path, User(Developer)),
     ("post", imports::FINISH.path, User(Developer)),
     ("delete", imports::ABANDON.path, User(Developer)),

@@ -105,7 +105,7 @@ fn provide(world: &mut World, work: &ServiceWork) -> Option<ServiceCredentials> 
 }
 
 /// Deploys, makes a backup, and loses the machine with the data. Answers which one that is.
-fn lose(world: &mut World, spec: &VersionSpec) -> NodeId {
+pub(super) fn lose(world: &mut World, spec: &VersionSpec) -> NodeId {
     let (job, _) = world.deploy(spec, Behaviour::Good, true).unwrap();
     lead_for(world, 10_000);
     assert_eq!(world.job(job).state, JobState::Succeeded);
@@ -130,7 +130,7 @@ fn lose(world: &mut World, spec: &VersionSpec) -> NodeId {
     node
 }
 
-fn order(world: &mut World, task: BackupTask) {
+pub(super) fn order(world: &mut World, task: BackupTask) {
     let command = Command::OrderBackup(OrderBackup {
         application: SHOP,
         service: name(),

@@ -1,0 +1,88 @@
+//! Point-in-time recovery of managed PostgreSQL servers: a time becomes a backup, which is restored like any other.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{Endpoint, Json, NoQuery};
+use crate::id::{ApplicationId, ServiceName};
+use crate::rights::UserRole;
+use crate::time::Timestamp;
+
+/// Show the times that a service can be recovered to.
+pub const ARCHIVE: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<ArchiveView>> =
+    Endpoint::get(
+        "/v1/applications/{application}/services/{service}/archive",
+        "show the archive of the service",
+        "Show the times that a managed PostgreSQL can be recovered to, and its last recovery",
+    );
+
+/// Make a backup of the data that a service had at an earlier time.
+pub const RECOVER: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<RecoverRequest>, ()> =
+    Endpoint::put(
+        "/v1/applications/{application}/services/{service}/recovery",
+        "recover the service",
+        "Make a backup of the data that a managed PostgreSQL had at an earlier time; its archive shows the result",
+    )
+    .answers(204)
+    .role(UserRole::Developer);
+
+/// A request to recover the data of an earlier time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RecoverRequest {
+    /// The backup will contain the transactions that were committed up to this time.
+    pub to: Timestamp,
+}
+
+/// The archive of a service's write-ahead log.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ArchiveView {
+    /// The times that can be recovered, oldest first.
+    pub windows: Vec<RecoveryWindow>,
+    /// Why there is no window; omitted if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unavailable: Option<String>,
+    /// The compressed size in bytes.
+    pub bytes: u64,
+    /// Why archiving fails; omitted if it works.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+    /// The last recovery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<RecoveryView>,
+}
+
+/// A period in which any time can be recovered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RecoveryWindow {
+    /// The earliest time.
+    pub from: Timestamp,
+    /// The latest time that is archived.
+    pub until: Timestamp,
+    /// True if later times can be recovered too, because the server is running and can archive them first.
+    pub is_open: bool,
+}
+
+impl RecoveryWindow {
+    /// True if this time can be recovered, provided that it is in the past.
+    #[must_use]
+    pub fn contains(&self, time: Timestamp) -> bool {
+        self.from <= time && (self.is_open || time <= self.until)
+    }
+}
+
+/// A recovery. It is in progress while it has neither `backup` nor `failure`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RecoveryView {
+    /// The time that is recovered.
+    pub to: Timestamp,
+    /// The user or token that requested it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<String>,
+    /// The number of the backup that it made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<u64>,
+    /// Why it failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+}

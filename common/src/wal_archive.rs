@@ -1,0 +1,19 @@
+//! The format of base backups and archived log of a PostgreSQL server, which pacemakers write and hearts read.
+//!
+//! A stored file is gzip. It contains [`FilePart`]s, each as a line of JSON that is followed by its bytes. So two
+//! stored files can be joined without unpacking them, and unpacking them in order gives a data directory.
+
+use serde::{Deserialize, Serialize};
+
+/// A range of bytes of a file in the server's data directory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FilePart {
+    /// The path below the data directory. It ends with `/` for a directory, which has no bytes.
+    pub path: String,
+    /// The size of the whole file. Bytes that no part has are zero.
+    pub size: u64,
+    /// Where the range begins.
+    pub offset: u64,
+    /// The number of bytes.
+    pub length: u64,
+}

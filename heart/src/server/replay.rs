@@ -1,0 +1,206 @@
+//! `pm server replay MAJOR DATABASE TIME`: reads a base backup and archived log of a PostgreSQL server from standard
+//! input, replays the log up to a time in a temporary server, and writes a backup of one database to standard output.
+//!
+//! It runs as a task in an empty sandbox, whose files are deleted when it ends. The server has no port.
+
+use std::env;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom, Write as _};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Component, Path, PathBuf};
+use std::process::{Child, Command, ExitCode, Stdio};
+use std::time::Duration;
+
+use common::manifest::service::ADMINISTRATOR;
+use common::wal_archive::FilePart;
+use flate2::bufread::MultiGzDecoder;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::json;
+
+use super::postgres::of_version;
+use super::{input, run};
+
+/// The directory of the socket: the data directory, in which server and clients run. Its real path may be too long.
+const SOCKETS: &str = "/proc/self/cwd";
+/// Disk space that the copy leaves free, for the live server on the same machine.
+const DISK_LEFT_BYTES: u64 = 128 << 20;
+/// The longest description of a part; paths have less than 100 bytes.
+const LINE_MAX_BYTES: u64 = 4_096;
+/// The time between two looks at the server.
+const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// The settings of the temporary server.
+const SETTINGS: &[&str] = &[
+    "listen_addresses=",
+    "port=5432",
+    "hot_standby=off",
+    // All log is in `pg_wal`, where the server looks after this has failed.
+    "restore_command=exit 1",
+    "recovery_target_action=promote",
+    "recovery_target_timeline=current",
+    // The copy is never used again.
+    "fsync=off",
+    "autovacuum=off",
+    "lc_messages=C",
+    "log_line_prefix=",
+];
+
+pub(super) fn main() -> ExitCode {
+    let Err(error) = recover() else {
+        return ExitCode::SUCCESS;
+    };
+    // If stderr is closed, there is still the exit code.
+    writeln!(io::stderr(), "could not replay the archive: {error}").unwrap_or_default();
+    ExitCode::FAILURE
+}
+
+fn recover() -> io::Result<()> {
+    let words: Vec<String> = env::args().skip(3).collect();
+    let [major, database, time] = words.as_slice() else {
+        let usage = "`pm server replay` is started by the leader: MAJOR DATABASE TIME";
+        return Err(io::Error::other(usage));
+    };
+    let program = of_version(major.parse().map_err(io::Error::other)?)?;
+    let data = env::temp_dir().join("replay");
+    DirBuilder::new().mode(0o700).create(&data)?;
+    unpack(&data)?;
+    let mut server = TemporaryServer::start(program, data, time)?;
+    let dumped = server.wait().and_then(|()| server.dump(database));
+    let stopped = server.stop();
+    dumped.and(stopped)
+}
+
+/// Writes the parts from standard input to their files.
+fn unpack(data: &Path) -> io::Result<()> {
+    let mut archive = BufReader::new(MultiGzDecoder::new(io::stdin().lock()));
+    loop {
+        let mut line = String::new();
+        if archive.by_ref().take(LINE_MAX_BYTES).read_line(&mut line)? == 0 {
+            return Ok(());
+        }
+        let part: FilePart = serde_json::from_str(&line)?;
+        let mut names = Path::new(&part.path).components();
+        if !names.all(|name| matches!(name, Component::Normal(_))) {
+            return Err(io::Error::other(
+                "it names a file outside the data directory",
+            ));
+        }
+        let path = data.join(&part.path);
+        if part.path.ends_with('/') {
+            fs::create_dir_all(path)?;
+            continue;
+        }
+        check_room(data)?;
+        let mut file = File::options()
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(path)?;
+        file.set_len(part.size)?;
+        file.seek(SeekFrom::Start(part.offset))?;
+        if io::copy(&mut archive.by_ref().take(part.length), &mut file)? < part.length {
+            return Err(io::Error::other("it is incomplete"));
+        }
+    }
+}
+
+fn check_room(data: &Path) -> io::Result<()> {
+    if host::free_bytes(data).is_none_or(|free| free >= DISK_LEFT_BYTES) {
+        return Ok(());
+    }
+    let why = "the node does not have enough disk space for a copy of the server and its log";
+    Err(io::Error::new(io::ErrorKind::StorageFull, why))
+}
+
+struct TemporaryServer {
+    process: Child,
+    program: PathBuf,
+    data: PathBuf,
+}
+
+impl TemporaryServer {
+    fn start(program: PathBuf, data: PathBuf, time: &str) -> io::Result<Self> {
+        fs::write(data.join("recovery.signal"), "")?;
+        fs::write(data.join("pg_hba.conf"), "local all all trust\n")?;
+        let own = [
+            format!("unix_socket_directories={SOCKETS}"),
+            // The server reads its settings before it knows the names of time zones.
+            format!("recovery_target_time={}", time.replace('Z', "+00")),
+        ];
+        let mut command = Command::new(&program);
+        command.arg("-D").arg(&data);
+        for setting in SETTINGS
+            .iter()
+            .copied()
+            .chain(own.iter().map(String::as_str))
+        {
+            command.args(["-c", setting]);
+        }
+        command.stdin(Stdio::null()).stdout(Stdio::null());
+        let process = command.stderr(File::create(data.join("log"))?).spawn()?;
+        Ok(Self {
+            process,
+            program,
+            data,
+        })
+    }
+
+    /// Waits until the server has reached the time. It exits if the log is damaged or ends before that.
+    fn wait(&mut self) -> io::Result<()> {
+        while self.process.try_wait()?.is_none() {
+            // The file does not exist at first.
+            let status = fs::read_to_string(self.data.join("postmaster.pid")).unwrap_or_default();
+            if status.lines().any(|line| line.trim() == "ready") {
+                return Ok(());
+            }
+            check_room(&self.data)?;
+            std::thread::park_timeout(LOOK_INTERVAL);
+        }
+        let log = fs::read(self.data.join("log"))?;
+        let log = String::from_utf8_lossy(&log);
+        let mut lines = log.lines();
+        let fatal = lines.find_map(|line| {
+            line.strip_prefix("FATAL:")
+                .or_else(|| line.strip_prefix("PANIC:"))
+        });
+        let why = fatal
+            .or_else(|| log.lines().next_back())
+            .unwrap_or_default();
+        Err(io::Error::other(format!(
+            "PostgreSQL stopped: {}",
+            why.trim()
+        )))
+    }
+
+    /// Lets the client of services make the backup, with the rights of the application, as it does for the live server.
+    fn dump(&self, database: &str) -> io::Result<()> {
+        let mut psql = Command::new(self.program.with_file_name("psql"));
+        psql.args(["--no-psqlrc", "--set=ON_ERROR_STOP=1", "--host", SOCKETS]);
+        psql.args(["--username", ADMINISTRATOR, "--dbname", "postgres"]);
+        psql.arg(format!("--set=owner={database}"))
+            .current_dir(&self.data);
+        // After a change of its password, the application logs in with another role.
+        run(psql.stdin(input("ALTER ROLE :\"owner\" LOGIN;")?))?;
+        let services = json!({ "db": {
+            "protocol": "pgsql", "hostname": SOCKETS, "port": 5432, "username": database, "database": database,
+        }});
+        let mut client = Command::new(env::current_exe()?);
+        client
+            .args(["service", "client", "backup", "db"])
+            .current_dir(&self.data);
+        client.env("PM_SERVICES", services.to_string());
+        client.env("PATH", self.program.with_file_name(""));
+        if client.status()?.success() {
+            return Ok(());
+        }
+        Err(io::Error::other(
+            "the recovered database could not be dumped",
+        ))
+    }
+
+    fn stop(mut self) -> io::Result<()> {
+        if self.process.try_wait()?.is_none() {
+            kill_process(Pid::from_child(&self.process), Signal::QUIT)?;
+        }
+        self.process.wait().map(drop)
+    }
+}

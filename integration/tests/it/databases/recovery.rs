@@ -1,0 +1,200 @@
+//! Point-in-time recovery of a managed PostgreSQL: it gives exactly the rows that were committed at that time.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use common::api::NoQuery;
+use common::api::recovery::{ARCHIVE, ArchiveView, RECOVER, RecoverRequest};
+use common::id::ServiceName;
+use common::time::Timestamp;
+use integration::{DevProcess, eventually, lasts};
+
+use super::managed::url;
+use super::writer::{Writer, query};
+use super::{POSTGRES, application, bucket, servers};
+use crate::support::deploy;
+
+/// An explicit schedule starts the archive immediately.
+pub(crate) const SCHEDULE: [&str; 5] = ["service", "backup", "shop", "--every", "24"];
+const ROWS: &str = "SELECT count(*) || ' ' || sum(number) FROM orders";
+/// The leader dies after this time, multiplied by the square of the round, so that slow machines finish too.
+const STEP: Duration = Duration::from_millis(150);
+
+/// A time, and the rows that the table had then.
+pub(crate) struct Snapshot {
+    pub(crate) time: Timestamp,
+    rows: String,
+}
+
+impl Snapshot {
+    /// Adds rows, notes the time, and adds more.
+    pub(crate) async fn between_writes(url: &str) -> Result<Self> {
+        let write = "CREATE TABLE IF NOT EXISTS orders (number serial PRIMARY KEY); \
+            INSERT INTO orders SELECT FROM generate_series(1, 1000)";
+        let now = "SELECT ceil(extract(epoch FROM now()) * 1000)::bigint";
+        let ask = async |statement| query(url, statement).await.context(statement);
+        ask(write).await?;
+        let (time, rows) = (Timestamp(ask(now).await?.parse()?), ask(ROWS).await?);
+        ask(write).await?;
+        Ok(Self { time, rows })
+    }
+
+    pub(crate) async fn is_live(&self, url: &str) -> bool {
+        query(url, ROWS).await.as_ref() == Some(&self.rows)
+    }
+
+    async fn restore(&self, dev: &DevProcess, url: &str) -> Result<()> {
+        let time = self.time.to_string();
+        let restore = [
+            "service",
+            "restore",
+            "shop",
+            "--to",
+            &time,
+            "--yes",
+            "--format=json",
+        ];
+        let restored: serde_json::Value = dev.pm(&restore).await?.success()?.json()?;
+        assert!(self.is_live(url).await, "the rows of {time}");
+        // Otherwise, each base backup would be larger than the one before.
+        let replaced = restored["replaced"].to_string();
+        let delete = ["service", "backup", "shop", "--delete", &replaced];
+        dev.pm(&delete).await?.success()?;
+        Ok(())
+    }
+}
+
+async fn archive(dev: &DevProcess) -> Result<ArchiveView> {
+    let names = (dev.application("shop").await?.id, ServiceName::parse("db")?);
+    Ok(dev.client()?.get(&ARCHIVE, names, &NoQuery {}).await?)
+}
+
+async fn wait_for_archive(dev: &DevProcess) -> Result<()> {
+    eventually("the archive has begun", || async {
+        let last = archive(dev).await.ok()?.windows.pop()?;
+        last.is_open.then_some(())
+    })
+    .await
+}
+
+async fn replace_leader(dev: &mut DevProcess) -> Result<()> {
+    dev.kill().await?;
+    dev.spawn()?;
+    dev.ready().await
+}
+
+#[tokio::test]
+async fn dropped_table_is_recovered_with_the_rows_of_that_time() -> Result<()> {
+    if !servers::has_postgres()? {
+        return Ok(());
+    }
+    let dev = DevProcess::start().await?;
+    deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
+    let url = url(&dev, "DATABASE_URL").await?;
+    dev.pm(&SCHEDULE).await?.success()?;
+    wait_for_archive(&dev).await?;
+    let first = Snapshot::between_writes(&url).await?;
+    let second = Snapshot::between_writes(&url).await?;
+    query(&url, "DROP TABLE orders").await.context("dropping")?;
+
+    first.restore(&dev, &url).await?;
+    // That restore has replaced the database in which this was written.
+    let time = second.time.to_string();
+    let copy = [
+        "service", "restore", "shop", "--to", &time, "--into", "check",
+    ];
+    dev.pm(&copy).await?.success()?;
+    assert!(first.is_live(&url).await);
+    let swap = ["service", "restore", "shop", "--swap", "check", "--yes"];
+    dev.pm(&swap).await?.success()?;
+    assert!(second.is_live(&url).await);
+
+    let early = ["service", "restore", "shop", "--to", "2020-01-01 14:05"];
+    let refused = dev.pm(&early).await?.failure()?.stderr;
+    assert!(refused.contains("choose a time since"), "{refused}");
+    let shown = dev.pm(&["service", "show", "shop"]).await?.success()?;
+    assert!(shown.stdout.contains("any time since"), "{}", shown.stdout);
+    dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
+    dev.passed();
+    Ok(())
+}
+
+/// Kills the leader later and later during a recovery, which begins by archiving the newest log.
+async fn kill_during_recoveries(dev: &mut DevProcess, url: &str) -> Result<u32> {
+    let names = (dev.application("shop").await?.id, ServiceName::parse("db")?);
+    let backup = async |dev: &DevProcess| archive(dev).await.ok()?.recovery?.backup;
+    let mut deaths = 0_u32;
+    loop {
+        let writer = Writer::start(url).await?;
+        let snapshot = Snapshot::between_writes(url).await?;
+        let request = RecoverRequest { to: snapshot.time };
+        let client = dev.client()?;
+        client
+            .change(&RECOVER, names.clone(), &request, None)
+            .await?;
+        lasts(STEP * deaths.pow(2)).await;
+        if backup(dev).await.is_some() {
+            return writer.finish().await.map(|()| deaths);
+        }
+        replace_leader(dev).await?;
+        deaths += 1;
+        let number = eventually("the time is recovered", || backup(dev)).await?;
+        writer.finish().await?;
+        let number = number.to_string();
+        let restore = ["service", "restore", "shop", "--backup", &number, "--yes"];
+        dev.pm(&restore).await?.success()?;
+        assert!(snapshot.is_live(url).await, "after {deaths} deaths");
+    }
+}
+
+/// Kills the leader later and later during a base backup, under constant writes.
+async fn kill_during_base_backups(dev: &mut DevProcess, url: &str) -> Result<u32> {
+    let mut deaths = 0_u32;
+    loop {
+        let chains = archive(dev).await?.windows.len();
+        // A new leader acts immediately: the first ends the chain, and the second begins another.
+        let off = ["service", "backup", "shop", "--every", "0"];
+        dev.pm(&off).await?.success()?;
+        replace_leader(dev).await?;
+        eventually("the server keeps no log", || async {
+            let slots = query(url, "SELECT count(*) FROM pg_replication_slots").await?;
+            (slots == "0").then_some(())
+        })
+        .await?;
+        dev.pm(&SCHEDULE).await?.success()?;
+        let writer = Writer::start(url).await?;
+        replace_leader(dev).await?;
+        lasts(STEP * deaths.pow(2)).await;
+        if archive(dev).await?.windows.len() > chains {
+            return writer.finish().await.map(|()| deaths);
+        }
+        replace_leader(dev).await?;
+        deaths += 1;
+        wait_for_archive(dev).await?;
+        writer.finish().await?;
+        let snapshot = Snapshot::between_writes(url).await?;
+        snapshot.restore(dev, url).await?;
+    }
+}
+
+#[tokio::test]
+async fn recovery_from_a_bucket_is_exact_whenever_the_leader_dies() -> Result<()> {
+    if std::env::var("PM_TEST_ROUNDS").is_err() || !servers::has_postgres()? {
+        return Ok(());
+    }
+    let mut dev = DevProcess::start().await?;
+    bucket::keep_backups(&dev).await?;
+    deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
+    let url = url(&dev, "DATABASE_URL").await?;
+    dev.pm(&SCHEDULE).await?.success()?;
+    wait_for_archive(&dev).await?;
+
+    let in_base_backups = kill_during_base_backups(&mut dev, &url).await?;
+    let in_recoveries = kill_during_recoveries(&mut dev, &url).await?;
+
+    println!("{in_base_backups} leaders died in base backups, {in_recoveries} in recoveries");
+    assert!(in_base_backups > 1 && in_recoveries > 1);
+    dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
+    dev.passed();
+    Ok(())
+}

@@ -1,0 +1,174 @@
+//! Archives of the write-ahead log: they stay small, keep their files, and outlive the machine of their server.
+
+use common::api::recovery::ArchiveView;
+use common::digest::Digest;
+use common::manifest::service::POSTGRES;
+use common::time::{Span, Timestamp};
+use pacemaker_core::command::{Command, NoteArchive, NoteRecovery, OrderRecovery, RejectionCode};
+use pacemaker_core::limits::{ARCHIVE_FILES_MAX, RECOVERY_WINDOW};
+use pacemaker_core::records::archives::{Archive, Chain, LogHead};
+use pacemaker_core::records::backups::{Backup, BackupLocation};
+use pacemaker_core::services::{ArchiveEvent, ArchiveGoal, BackupTask};
+
+use super::lost_data::{SHOP, lead_for, lose, name, order, shop};
+use crate::world::{Behaviour, World};
+
+const MINUTE: Span = Span::seconds(60);
+
+fn running(seed: u64) -> World {
+    let (mut world, spec) = shop(seed, POSTGRES);
+    world.deploy(&spec, Behaviour::Good, true).unwrap();
+    lead_for(&mut world, 10_000);
+    world
+}
+
+fn archive(world: &World) -> &Archive {
+    &world.state.backups_of(SHOP, &name()).unwrap().archive
+}
+
+fn view(world: &World) -> ArchiveView {
+    world.state.archive_view(SHOP, &name(), world.now).unwrap()
+}
+
+fn note(world: &mut World, event: ArchiveEvent) {
+    let command = Command::NoteArchive(NoteArchive {
+        application: SHOP,
+        service: name(),
+        event: Box::new(event),
+    });
+    world.apply(&command).unwrap();
+}
+
+/// A stored file that reaches the present, and the head after it.
+fn file(world: &mut World, content: &str) -> (Backup, LogHead) {
+    let content = world.upload(&format!("{content} {}", world.now));
+    let head = LogHead {
+        lineage: "1/1".to_owned(),
+        position: world.now.0,
+        tail: Digest::of(b""),
+        transactions: 0,
+    };
+    (
+        Backup::new(world.now, content, BackupLocation::Pacemakers),
+        head,
+    )
+}
+
+fn base(world: &mut World) {
+    let (base, head) = file(world, "base");
+    let chain = Chain {
+        major: 15,
+        database: "shop".to_owned(),
+        files: vec![base],
+        unmerged: 0,
+    };
+    note(world, ArchiveEvent::Base { chain, head });
+}
+
+fn log(world: &mut World) -> ArchiveEvent {
+    let (file, head) = file(world, "log");
+    ArchiveEvent::Log {
+        after: archive(world).head.clone().unwrap(),
+        merges: !archive(world).files_to_merge().is_empty(),
+        file,
+        head,
+    }
+}
+
+/// What the leader does after a time with changes.
+fn round(world: &mut World, after: Span) {
+    world.now = world.now.after(after);
+    let event = log(world);
+    note(world, event);
+    if archive(world).needs_base(world.now) {
+        base(world);
+    }
+}
+
+fn recovery(to: Timestamp) -> OrderRecovery {
+    OrderRecovery {
+        application: SHOP,
+        service: name(),
+        to,
+    }
+}
+
+#[test]
+fn weeks_of_writes_leave_one_window_of_a_week_in_few_files() {
+    let mut world = running(1);
+    base(&mut world);
+    let first = archive(&world).chains[0].files[0].content.digest.clone();
+
+    for _ in 0..130 {
+        round(&mut world, MINUTE);
+    }
+    assert_eq!(archive(&world).files().count(), 1 + 2 + 8);
+    assert!(world.state.referenced_packages().contains(&first));
+    for _ in 0..12 * 24 {
+        round(&mut world, Span::seconds(3_600));
+    }
+
+    let [window] = view(&world).windows[..] else {
+        panic!("{:?}", view(&world));
+    };
+    assert!(window.until.since(window.from) >= RECOVERY_WINDOW);
+    assert!(archive(&world).files().count() <= ARCHIVE_FILES_MAX);
+    assert!(!world.state.referenced_packages().contains(&first));
+}
+
+#[test]
+fn log_that_another_task_has_already_archived_is_ignored() {
+    let mut world = running(2);
+    base(&mut world);
+    world.now = world.now.after(MINUTE);
+    let late = log(&mut world);
+    round(&mut world, MINUTE);
+    let before = archive(&world).clone();
+
+    note(&mut world, late);
+
+    assert_eq!(*archive(&world), before);
+}
+
+#[test]
+fn gap_is_reported_and_its_times_are_refused() {
+    let mut world = running(3);
+    base(&mut world);
+    round(&mut world, MINUTE);
+    let missing = world.now.after(Span(1));
+    world.now = world.now.after(MINUTE);
+
+    note(&mut world, ArchiveEvent::Gap);
+    base(&mut world);
+
+    let problems = world.state.problems_of_backups(world.now).join("\n");
+    assert!(problems.contains("was not archived"), "{problems}");
+    assert_eq!(view(&world).windows.len(), 2);
+    let refusal = world.apply(&Command::OrderRecovery(recovery(missing)));
+    assert_eq!(refusal.unwrap_err().code, RejectionCode::Invalid);
+}
+
+#[test]
+fn recovered_time_can_be_restored_after_the_machine_is_lost() {
+    let (mut world, spec) = shop(4, POSTGRES);
+    lose(&mut world, &spec);
+    base(&mut world);
+    let wanted = recovery(world.now);
+
+    world
+        .apply(&Command::OrderRecovery(wanted.clone()))
+        .unwrap();
+    let note = NoteRecovery {
+        order: wanted,
+        outcome: Ok(Box::new(file(&mut world, "dump").0)),
+    };
+    world.apply(&Command::NoteRecovery(note)).unwrap();
+    let number = view(&world).recovery.unwrap().backup;
+    order(&mut world, BackupTask::Restore(number));
+    lead_for(&mut world, 10_000);
+
+    let mut kept = world.state.backups_of(SHOP, &name()).unwrap().kept.iter();
+    assert!(kept.any(|backup| Some(backup.number) == number));
+    let goal = world.state.archive_goal(SHOP, &name(), world.now);
+    assert_eq!(goal, Some(ArchiveGoal::Wait), "its new server is empty");
+}

@@ -1,0 +1,232 @@
+//! Reads the write-ahead log of a managed PostgreSQL server, as its administrator and through SQL.
+//!
+//! A replication slot makes the server keep the log that is not archived yet, and `max_slot_wal_keep_size` makes it give
+//! that up before its disk is full. Neither needs a restart or a process of ours. The log is read by position rather
+//! than by segment, so a minute with one write costs a few hundred bytes.
+
+mod base;
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use common::digest::Digest;
+use common::time::Timestamp;
+use common::wal_archive::FilePart;
+use futures_util::{StreamExt as _, stream};
+use pacemaker_core::records::archives::LogHead;
+use tokio_postgres::types::ToSql;
+use tokio_postgres::{Client, Row};
+
+use super::{ServiceRequest, connect, said};
+use crate::services::Content;
+use crate::services::account::Account;
+
+/// The replication slot.
+const SLOT: &str = "paasmaker_archive";
+/// Bytes that one query reads. They are compressed in one step, which must not delay other tasks.
+const PART_BYTES: u64 = 256 << 10;
+/// Queries that are sent without waiting for an answer: even an empty server has a thousand files.
+const PARTS_AT_ONCE: usize = 16;
+/// Bytes at the end of the archived log that identify it: several records with their checksums.
+const TAIL_BYTES: u64 = 256;
+/// How long a query may take. The slowest one waits for a checkpoint.
+const QUERY_LIMIT: Duration = Duration::from_secs(600);
+/// The number of transactions that have ended, whether they were committed or not.
+const TRANSACTIONS: &str = "(SELECT pg_snapshot_xmax(s)::text::bigint - (SELECT count(*) FROM pg_snapshot_xip(s)) \
+    FROM pg_current_snapshot() AS s)";
+
+/// A session of the administrator; clones share it.
+#[derive(Clone)]
+pub(crate) struct WalReader {
+    client: Arc<Client>,
+    /// The name of the application's database.
+    pub(crate) database: String,
+    /// The major version of the server.
+    pub(crate) major: u32,
+    /// The system identifier and the timeline.
+    pub(crate) lineage: String,
+    /// The timeline, as the names of segments begin with it.
+    timeline: String,
+    segment_bytes: u64,
+}
+
+/// The state of the log at one moment.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LogState {
+    /// The server's time.
+    pub(crate) at: Timestamp,
+    /// How many transactions had ended by then.
+    pub(crate) transactions: u64,
+    /// The end of the log on disk. The bytes before it never change.
+    pub(crate) position: u64,
+}
+
+impl WalReader {
+    pub(in crate::services) async fn open(order: &ServiceRequest) -> io::Result<Self> {
+        let client = connect(order).await?;
+        let facts = "SELECT current_setting('server_version_num')::oid, system_identifier::text, \
+            left(pg_walfile_name(pg_current_wal_flush_lsn()), 8), pg_size_bytes(current_setting('wal_segment_size')) \
+            FROM pg_control_system()";
+        let facts = one(query(&client, facts, &[]).await?)?;
+        Ok(Self {
+            client: Arc::new(client),
+            database: Account::of(order)?.name,
+            major: facts.get::<_, u32>(0) / 10_000,
+            lineage: format!("{}/{}", facts.get::<_, &str>(1), facts.get::<_, &str>(2)),
+            timeline: facts.get(2),
+            segment_bytes: number(&facts, 3),
+        })
+    }
+
+    /// Makes the server keep its log from now on, but at most this many megabytes of it.
+    pub(crate) async fn retain(&self, megabytes: u64) -> io::Result<()> {
+        let limit = "SELECT setting::bigint FROM pg_settings WHERE name = 'max_slot_wal_keep_size'";
+        if number(&self.row(limit).await?, 0) != megabytes {
+            let set = format!("ALTER SYSTEM SET max_slot_wal_keep_size = {megabytes}");
+            query(&self.client, &set, &[]).await?;
+            self.row("SELECT pg_reload_conf()").await?;
+        }
+        let drop_lost = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots \
+            WHERE slot_name = $1 AND restart_lsn IS NULL";
+        let create = "SELECT pg_create_physical_replication_slot($1, true) \
+            WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1)";
+        query(&self.client, drop_lost, &[&SLOT]).await?;
+        query(&self.client, create, &[&SLOT]).await.map(drop)
+    }
+
+    /// Lets the server delete all of its old log.
+    pub(crate) async fn release(&self) -> io::Result<()> {
+        let release = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1";
+        query(&self.client, release, &[&SLOT]).await.map(drop)
+    }
+
+    /// Lets the server delete the log that is archived, except for its tail.
+    pub(crate) async fn release_before(&self, head: &LogHead) -> io::Result<()> {
+        let last = head.position.saturating_sub(1);
+        let last = format!("{:X}/{:X}", last >> 32, last & 0xFFFF_FFFF);
+        let advance = "SELECT pg_replication_slot_advance(slot_name, $2::text::pg_lsn) FROM pg_replication_slots \
+            WHERE slot_name = $1 AND restart_lsn < $2::text::pg_lsn";
+        query(&self.client, advance, &[&SLOT, &last])
+            .await
+            .map(drop)
+    }
+
+    /// The state of the log, without writing to it.
+    pub(crate) async fn look(&self) -> io::Result<LogState> {
+        self.state("").await
+    }
+
+    /// Commits an empty transaction, so that the log up to the returned position can recover the returned time:
+    /// PostgreSQL only knows that it has reached a time when it reads a later commit.
+    pub(crate) async fn mark(&self) -> io::Result<LogState> {
+        // The pause puts the commit after the time, which is rounded up.
+        let commit = ", pg_sleep(0.002), pg_logical_emit_message(true, 'paasmaker', ''::text)";
+        let mut state = self.state(commit).await?;
+        state.transactions += 1;
+        Ok(state)
+    }
+
+    /// Reads the state with a statement that has further columns. The transactions are counted before its time.
+    async fn state(&self, columns: &str) -> io::Result<LogState> {
+        let time = "ceil(extract(epoch FROM clock_timestamp()) * 1000)::bigint";
+        let first = format!("SELECT {time}, {TRANSACTIONS}{columns}");
+        let first = self.row(&first).await?;
+        let end = "SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint";
+        Ok(LogState {
+            at: Timestamp(number(&first, 0)),
+            transactions: number(&first, 1),
+            position: number(&self.row(end).await?, 0),
+        })
+    }
+
+    /// The head of an archive that ends with this state; none if the server has deleted that part of its log.
+    pub(crate) async fn head(&self, state: LogState) -> io::Result<Option<LogHead>> {
+        let segment = state.position.saturating_sub(1) / self.segment_bytes * self.segment_bytes;
+        let tail = state.position.saturating_sub(TAIL_BYTES).max(segment);
+        let bytes = self.read(&self.part_of_log(tail..state.position)).await?;
+        Ok(bytes.map(|bytes| LogHead {
+            lineage: self.lineage.clone(),
+            position: state.position,
+            tail: Digest::of(&bytes),
+            transactions: state.transactions,
+        }))
+    }
+
+    /// The log between two positions, in the format of the archive.
+    pub(crate) fn log(&self, range: Range<u64>) -> Content {
+        let reader = self.clone();
+        let parts = ranges(range).map(move |range| {
+            let reader = reader.clone();
+            async move {
+                let part = reader.part_of_log(range);
+                let bytes = reader.read(&part).await?;
+                let bytes = bytes.filter(|bytes| bytes.len() as u64 == part.length);
+                let why = "the server deleted a part of its log before it was archived";
+                encode(part, &bytes.ok_or_else(|| io::Error::other(why))?)
+            }
+        });
+        stream::iter(parts).buffered(PARTS_AT_ONCE).boxed()
+    }
+
+    /// The file and offset of a range of the log that is within one segment.
+    fn part_of_log(&self, range: Range<u64>) -> FilePart {
+        let (high, low) = (range.start >> 32, range.start & 0xFFFF_FFFF);
+        let segment = low / self.segment_bytes;
+        FilePart {
+            path: format!("pg_wal/{}{high:08X}{segment:08X}", self.timeline),
+            size: self.segment_bytes,
+            offset: low % self.segment_bytes,
+            length: range.end - range.start,
+        }
+    }
+
+    /// The bytes of a part, as far as its file has them; none if the file is gone.
+    async fn read(&self, part: &FilePart) -> io::Result<Option<Vec<u8>>> {
+        let (offset, length) = (part.offset.cast_signed(), part.length.cast_signed());
+        let read = "SELECT pg_read_binary_file($1, $2, $3, true)";
+        let rows = query(&self.client, read, &[&part.path, &offset, &length]).await?;
+        Ok(one(rows)?.get(0))
+    }
+
+    async fn row(&self, statement: &str) -> io::Result<Row> {
+        one(query(&self.client, statement, &[]).await?)
+    }
+}
+
+/// Splits a range at the multiples of [`PART_BYTES`], which include the ends of segments.
+fn ranges(whole: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+    let parts = whole.start / PART_BYTES..whole.end.div_ceil(PART_BYTES);
+    parts.map(move |part| {
+        (part * PART_BYTES).max(whole.start)..((part + 1) * PART_BYTES).min(whole.end)
+    })
+}
+
+fn encode(mut part: FilePart, bytes: &[u8]) -> io::Result<Bytes> {
+    part.length = bytes.len() as u64;
+    Ok([&serde_json::to_vec(&part)?[..], b"\n", bytes]
+        .concat()
+        .into())
+}
+
+async fn query(
+    client: &Client,
+    statement: &str,
+    values: &[&(dyn ToSql + Sync)],
+) -> io::Result<Vec<Row>> {
+    let rows = tokio::time::timeout(QUERY_LIMIT, client.query(statement, values)).await;
+    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the server does not answer");
+    rows.map_err(late)?.map_err(|error| said(&error))
+}
+
+fn one(mut rows: Vec<Row>) -> io::Result<Row> {
+    rows.pop()
+        .ok_or_else(|| io::Error::other("the server's answer has no row"))
+}
+
+/// A `bigint`, or zero if it is negative.
+fn number(row: &Row, column: usize) -> u64 {
+    u64::try_from(row.get::<_, i64>(column)).unwrap_or_default()
+}

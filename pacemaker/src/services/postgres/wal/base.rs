@@ -1,0 +1,87 @@
+//! Base backups: the files of a running server, and the log that makes them consistent.
+
+use std::io;
+
+use common::wal_archive::FilePart;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use tokio::sync::oneshot;
+
+use super::{LogState, PARTS_AT_ONCE, WalReader, encode, number, query, ranges};
+use crate::services::Content;
+
+/// Lists the data directory, without what a server creates again or must not find. Files may vanish meanwhile.
+const FILES: &str = "\
+WITH RECURSIVE files (path, size, isdir) AS (
+    SELECT ''::text, 0::bigint, true
+    UNION ALL
+    SELECT files.path || name || CASE WHEN stat.isdir THEN '/' ELSE '' END, stat.size, stat.isdir
+    FROM files, pg_ls_dir(CASE WHEN files.isdir THEN './' || files.path END, true, false) AS name,
+        pg_stat_file(files.path || name, true) AS stat
+    WHERE stat.size IS NOT NULL
+        AND files.path NOT IN ('pg_wal/', 'pg_replslot/', 'pg_dynshmem/', 'pg_notify/', 'pg_serial/', 'pg_snapshots/',
+            'pg_stat_tmp/', 'pg_subtrans/')
+        AND name NOT IN ('postmaster.pid', 'postmaster.opts', 'postgresql.auto.conf')
+        AND name !~ '^(pgsql_tmp|pg_internal\\.init)')
+SELECT path, CASE WHEN isdir THEN 0 ELSE size END FROM files WHERE path <> ''";
+
+impl WalReader {
+    /// A base backup in the format of the archive. When all of it was read, the receiver gets the state that it ends
+    /// with. If the session ends earlier, the server cancels the backup.
+    pub(crate) async fn base(&self) -> io::Result<(Content, oneshot::Receiver<LogState>)> {
+        let (start, stop) = match self.major {
+            ..15 => (
+                "pg_start_backup('paasmaker', true, false)",
+                "pg_stop_backup(false, false)",
+            ),
+            _ => (
+                "pg_backup_start('paasmaker', true)",
+                "pg_backup_stop(false)",
+            ),
+        };
+        let start = format!("SELECT ({start} - '0/0')::bigint");
+        let start = number(&self.row(&start).await?, 0) / self.segment_bytes * self.segment_bytes;
+        let files = query(&self.client, FILES, &[]).await?.into_iter();
+        let parts = files.flat_map(|file| parts(file.get(0), number(&file, 1)));
+        let reader = self.clone();
+        let files = stream::iter(parts).map(move |part| {
+            let reader = reader.clone();
+            async move {
+                if part.size == 0 {
+                    return encode(part, &[]);
+                }
+                // If the file has become shorter or is gone, the log says so too.
+                let bytes = reader.read(&part).await?;
+                bytes.map_or_else(|| Ok(bytes::Bytes::new()), |bytes| encode(part, &bytes))
+            }
+        });
+        let (reader, (sender, receiver)) = (self.clone(), oneshot::channel());
+        let end = stream::once(async move {
+            let label = reader.row(&format!("SELECT labelfile FROM {stop}")).await?;
+            let label: String = label.get(0);
+            let part = FilePart {
+                path: "backup_label".to_owned(),
+                size: label.len() as u64,
+                offset: 0,
+                length: 0,
+            };
+            let label = stream::iter([encode(part, label.as_bytes())]);
+            let state = reader.mark().await?;
+            // Without a receiver, the backup was given up.
+            sender.send(state).unwrap_or_default();
+            Ok::<_, io::Error>(label.chain(reader.log(start..state.position)))
+        });
+        let files = files.buffered(PARTS_AT_ONCE);
+        Ok((files.chain(end.try_flatten()).boxed(), receiver))
+    }
+}
+
+/// The parts of a file. An empty file or a directory has one too.
+fn parts(path: String, size: u64) -> Vec<FilePart> {
+    let parts = ranges(0..size.max(1)).map(move |range| FilePart {
+        path: path.clone(),
+        size,
+        offset: range.start,
+        length: range.end - range.start,
+    });
+    parts.collect()
+}
