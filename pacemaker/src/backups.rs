@@ -121,7 +121,11 @@ impl Duty for BackupKeeper {
         pending.tries += 1;
         let outcome = self.carry_out((due, &mut pending.tried)).await;
         let failure = outcome.as_ref().err().map(io::Error::kind);
+        let swaps =
+            due.order.restore.is_some() || due.order.import.is_some() || due.order.moves.is_some();
         pending.is_half_done = match failure {
+            // Waiting for a machine that died during a backup would block the restore on another one.
+            _ if !swaps => false,
             Some(io::ErrorKind::NotConnected | io::ErrorKind::TimedOut) => pending.is_half_done,
             failure => failure == Some(io::ErrorKind::Interrupted),
         };

@@ -77,7 +77,8 @@ commands! {
     services::archives { NoteArchive }
     services::attached { AddService, AttachService }
     services::backup_plans { PlanBackups }
-    services::backups { OrderBackup, NoteBackup }
+    services::backup_results { NoteBackup }
+    services::backups { OrderBackup }
     services::buckets { KeepBackups, NoteRemovedObjects }
     services::cleanup { DeleteService, #[serde(rename = "NoteChore")] RecordCleanup }
     services::copies { CopyBackup }

@@ -12,6 +12,7 @@ mod archive_plans;
 pub(crate) mod archives;
 pub(crate) mod attached;
 pub(crate) mod backup_plans;
+pub(crate) mod backup_results;
 pub(crate) mod backups;
 pub(crate) mod buckets;
 pub(crate) mod cleanup;

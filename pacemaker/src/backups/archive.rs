@@ -155,19 +155,28 @@ impl Archiver {
         keeper.check_archive_room().await?;
         let (bytes, end) = reader.base().await?;
         let mut base = keeper.store_file(key, packed(bytes), Timestamp(0)).await?;
-        let end = end.await.map_err(io::Error::other)?;
-        base.at = end.at;
-        // The previous chain recovers the times during the base backup.
-        if let Err(error) = keeper.extend(key, reader, Some(end.at)).await {
-            tracing::warn!(application = %key.0, service = %key.1, %error, "could not archive the log that was written during a base backup");
-        }
+        let ended = async {
+            let end = end.await.map_err(io::Error::other)?;
+            // The previous chain recovers the times during the base backup.
+            if let Err(error) = keeper.extend(key, reader, Some(end.at)).await {
+                tracing::warn!(application = %key.0, service = %key.1, %error, "could not archive the log that was written during a base backup");
+            }
+            io::Result::Ok((end.at, head_at(reader, end).await?))
+        };
+        let head;
+        (base.at, head) = match ended.await {
+            Ok(ended) => ended,
+            Err(error) => {
+                keeper.abandon_file(key, base).await;
+                return Err(error);
+            }
+        };
         let chain = Chain {
             major: reader.major,
             database: reader.database.clone(),
             files: vec![base],
             unmerged: 0,
         };
-        let head = head_at(reader, end).await?;
         keeper
             .record_event(key, ArchiveEvent::Base { chain, head })
             .await

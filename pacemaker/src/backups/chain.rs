@@ -7,7 +7,7 @@ use common::id::{ApplicationId, ServiceName};
 use common::time::Timestamp;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, NoteArchive};
+use pacemaker_core::command::{Command, NoteArchive, NoteBackup};
 use pacemaker_core::records::archives::{Archive, LogHead};
 use pacemaker_core::records::backups::{Backup, BackupOrder};
 use pacemaker_core::services::{ArchiveEvent, DueBackup, NO_ROOM};
@@ -171,6 +171,18 @@ impl BackupKeeper {
             restored_size: stored.restored_size,
             ..Backup::new(at, stored.content, stored.place)
         })
+    }
+
+    /// Records a stored file that will not be used, so that it is deleted. No order has the number 0.
+    pub(super) async fn abandon_file(&self, (application, service): &ServiceKey, file: Backup) {
+        let note = NoteBackup {
+            application: *application,
+            service: service.clone(),
+            order: 0,
+            outcome: Ok(Some((file.content, file.place))),
+            restored_size: None,
+        };
+        self.note(Command::NoteBackup(note)).await;
     }
 
     pub(super) async fn record_event(

@@ -14,7 +14,8 @@ use common::node::Role;
 use common::protocol::ProtocolVersion;
 use serde::{Deserialize, Serialize};
 
-use super::backups::{NoteBackup, check_service};
+use super::backup_results::NoteBackup;
+use super::backups::check_service;
 use crate::applications::{check_busy, check_idle};
 use crate::instances::{Level, has_no_process, is_worn, stands};
 use crate::limits::MESSAGE_MAX_BYTES;

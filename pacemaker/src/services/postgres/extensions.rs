@@ -14,6 +14,13 @@ const FACTS: &str = "SELECT current_setting('server_version_num')::int / 10000, 
     (SELECT trusted OR NOT superuser FROM pg_available_extensions e JOIN pg_available_extension_versions v \
         ON (v.name, v.version) = (e.name, e.default_version) WHERE e.name = $1::text)";
 
+/// A query for whether `public` has functions or operators that belong to no extension. The cluster may have forgotten
+/// that a database was used, if no kept version has its credentials.
+const HAS_OWN_CODE: &str = "SELECT EXISTS (SELECT FROM ( \
+    SELECT oid, pronamespace AS namespace FROM pg_proc UNION ALL SELECT oid, oprnamespace FROM pg_operator) AS code \
+    JOIN pg_namespace n ON n.oid = code.namespace AND nspname = 'public' \
+    WHERE NOT EXISTS (SELECT FROM pg_depend WHERE objid = code.oid AND deptype IN ('e', 'i')))";
+
 /// Creates the extensions that are missing in a database, which has the name of its owner. Those that a manifest no
 /// longer names stay, because tables may use them.
 pub(super) async fn create(order: &ServiceRequest, database: &str) -> io::Result<()> {
@@ -60,7 +67,9 @@ async fn create_one(
         io::Error::new(io::ErrorKind::PermissionDenied, why)
     };
     // The script of such an extension runs as a superuser, and may call functions that the application has put there.
-    if !order.is_own && !order.told.is_empty() {
+    let has_code = client.query_one(HAS_OWN_CODE, &[]).await;
+    let has_code: bool = has_code.map_err(|error| said(&error))?.get(0);
+    if !order.is_own && (has_code || !order.told.is_empty()) {
         return Err(refused(
             "on a shared server, this is only done for a new database",
         ));
