@@ -15,7 +15,7 @@ use serde::Serialize;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandError;
 use crate::output::{in_future, word};
-use crate::value::{self, NodeWord, Time};
+use crate::value::{self, NodeArgument, Time};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterVerb {
@@ -31,7 +31,7 @@ pub(crate) enum ClusterVerb {
     Remove {
         /// The pacemaker's node number or name.
         #[arg(value_parser = value::node)]
-        node: NodeWord,
+        node: NodeArgument,
     },
     /// Let this machine's pacemaker continue alone, after the majority is lost for good.
     Recover(recover::RecoverArguments),

@@ -14,7 +14,7 @@ use crate::error::{CommandError, code};
 use crate::output::Output;
 use crate::progress::Progress;
 use crate::suggestion::typed_in;
-use crate::value::NodeWord;
+use crate::value::NodeArgument;
 
 /// Everything that a verb needs to talk to the cluster and to the user.
 #[derive(Debug)]
@@ -180,10 +180,10 @@ impl Connection {
     }
 
     /// The number of a node that is given by number or name.
-    pub(crate) async fn node(&self, node: &NodeWord) -> Result<NodeId, CommandError> {
+    pub(crate) async fn node(&self, node: &NodeArgument) -> Result<NodeId, CommandError> {
         let name = match node {
-            NodeWord::Number(number) => return Ok(*number),
-            NodeWord::Name(name) => name,
+            NodeArgument::Number(number) => return Ok(*number),
+            NodeArgument::Name(name) => name,
         };
         let doing = format!("find node `{name}`");
         let nodes = self.client.nodes().await;

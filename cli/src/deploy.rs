@@ -67,7 +67,7 @@ pub(crate) struct DeployArguments {
 
 /// The result of `pm deploy`.
 #[derive(Debug, Serialize)]
-pub(crate) struct Deployed {
+pub(crate) struct DeployOutput {
     pub(crate) application: ApplicationName,
     pub(crate) version: VersionNumber,
     /// The job that deployed it; `None` if nothing had changed.
@@ -110,7 +110,7 @@ pub(crate) async fn deploy_source(
     source: &Source,
     arguments: &DeployArguments,
     global: &GlobalArguments,
-) -> Result<Deployed, CommandError> {
+) -> Result<DeployOutput, CommandError> {
     let named = &arguments.directory;
     // The manifest may be in the fetched repository.
     let fetched = |path: &PathBuf| {
@@ -157,7 +157,7 @@ async fn find_unchanged(
     connection: &Connection,
     arguments: &DeployArguments,
     name: &ApplicationName,
-) -> Result<Option<Deployed>, CommandError> {
+) -> Result<Option<DeployOutput>, CommandError> {
     let known = connection
         .client
         .applications(Some(&connection.workspace), Some(name.as_str()))
@@ -169,7 +169,7 @@ async fn find_unchanged(
     };
     let mut versions = application.versions.into_iter();
     let current = versions.find(|version| version.is_current && version.revision == revision);
-    Ok(current.map(|version| Deployed {
+    Ok(current.map(|version| DeployOutput {
         application: name.clone(),
         version: version.number,
         job: None,
@@ -185,7 +185,7 @@ async fn find_unchanged(
 pub(crate) async fn deploy(
     connection: &Connection,
     arguments: &DeployArguments,
-) -> Result<Deployed, CommandError> {
+) -> Result<DeployOutput, CommandError> {
     let doing = deploying(&arguments.directory);
     let manifest = read_manifest(arguments, &doing)?;
     let project = Project {
@@ -215,7 +215,7 @@ async fn deploy_checked(
     arguments: &DeployArguments,
     manifest: Manifest,
     project: &Project<'_>,
-) -> Result<Deployed, CommandError> {
+) -> Result<DeployOutput, CommandError> {
     let application = manifest.checked.spec.application.clone();
     let doing = format!(
         "deploy `{application}` from {} to workspace `{}`",
@@ -263,7 +263,7 @@ async fn deploy_checked(
         started.version, started.job
     ));
 
-    let mut deployed = Deployed {
+    let mut deployed = DeployOutput {
         application,
         version: started.version,
         job: Some(started.job),
@@ -301,8 +301,8 @@ fn tell_conclusions(connection: &Connection, manifest: &Manifest) {
     }
 }
 
-fn human(deployed: &Deployed) -> String {
-    let Deployed {
+fn human(deployed: &DeployOutput) -> String {
+    let DeployOutput {
         application,
         version,
         job,

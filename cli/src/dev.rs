@@ -20,7 +20,7 @@ use crate::agent::stop_applications;
 use crate::configuration::flags::SandboxArguments;
 use crate::connection::Connection;
 use crate::credentials::{Login, Logins};
-use crate::deploy::{DeployArguments, Deployed, deploy};
+use crate::deploy::{DeployArguments, DeployOutput, deploy};
 use crate::error::CommandError;
 use crate::output::Output;
 use crate::progress::{Progress, write_stderr};
@@ -231,8 +231,8 @@ async fn first_deployment(
     }
 }
 
-fn answers(deployed: &Deployed, status: Option<u16>) -> String {
-    let Deployed {
+fn answers(deployed: &DeployOutput, status: Option<u16>) -> String {
+    let DeployOutput {
         version,
         application,
         ..

@@ -13,7 +13,7 @@ use common::node::Node;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandError;
 use crate::output::{in_future, table, word};
-use crate::value::{self, NodeWord};
+use crate::value::{self, NodeArgument};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeVerb {
@@ -23,13 +23,13 @@ pub(crate) enum NodeVerb {
     Show {
         /// The node's number or name.
         #[arg(value_parser = value::node)]
-        node: NodeWord,
+        node: NodeArgument,
     },
     /// Move all instances away from a node, and wait until it is empty.
     Drain {
         /// The node's number or name.
         #[arg(value_parser = value::node)]
-        node: NodeWord,
+        node: NodeArgument,
         /// Return immediately instead of waiting.
         #[arg(long)]
         detach: bool,
@@ -38,13 +38,13 @@ pub(crate) enum NodeVerb {
     Undrain {
         /// The node's number or name.
         #[arg(value_parser = value::node)]
-        node: NodeWord,
+        node: NodeArgument,
     },
     /// Remove a node that is drained or down, and refuse its certificate from then on.
     Remove {
         /// The node's number or name.
         #[arg(value_parser = value::node)]
-        node: NodeWord,
+        node: NodeArgument,
         /// Skip the confirmation prompt before the only copy of some data is given up.
         #[arg(long)]
         lose_data: bool,
@@ -53,7 +53,7 @@ pub(crate) enum NodeVerb {
     Readmit {
         /// The number that the node had.
         #[arg(value_parser = value::node)]
-        node: NodeWord,
+        node: NodeArgument,
     },
 }
 

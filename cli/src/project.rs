@@ -7,7 +7,7 @@ use std::io::Read as _;
 use std::path::Path;
 
 use common::id::ApplicationName;
-use common::project::{self, Source, Taken, Unknown};
+use common::project::{self, DetectedProject, Source, Unknown};
 
 #[cfg(test)]
 mod tests;
@@ -25,7 +25,7 @@ const PASSED_OVER: [&str; 5] = ["node_modules", "vendor", "__pycache__", "venv",
 pub(crate) fn recognise(
     directory: &Path,
     name: Option<&ApplicationName>,
-) -> Result<Taken, Unknown> {
+) -> Result<DetectedProject, Unknown> {
     let mut paths = BTreeSet::new();
     list(directory, "", DEPTH, &mut paths);
     let unreadable = RefCell::new(BTreeSet::new());

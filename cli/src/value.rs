@@ -82,18 +82,18 @@ fn numbered<T: FromStr<Err = NumberError>>(
 
 /// A node as people type it: its number or its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum NodeWord {
+pub(crate) enum NodeArgument {
     /// `4`, or `node:4`.
     Number(NodeId),
     /// Anything else.
     Name(String),
 }
 
-pub(crate) fn node(text: &str) -> Result<NodeWord, String> {
+pub(crate) fn node(text: &str) -> Result<NodeArgument, String> {
     match numbered(text, &["node:"]) {
-        Ok(number) => Ok(NodeWord::Number(number)),
+        Ok(number) => Ok(NodeArgument::Number(number)),
         Err(_) if text.trim().is_empty() => Err("expected the number or name of a node".to_owned()),
-        Err(_) => Ok(NodeWord::Name(text.trim().to_owned())),
+        Err(_) => Ok(NodeArgument::Name(text.trim().to_owned())),
     }
 }
 
@@ -192,8 +192,8 @@ mod tests {
         assert_eq!(job("job:7"), Ok(JobId(7)));
         assert_eq!(instance("instance:12"), Ok(InstanceId(12)));
         assert_eq!(run("run:5"), Ok(RunId(5)));
-        assert_eq!(node("node:4"), Ok(NodeWord::Number(NodeId(4))));
-        assert_eq!(node("web-1"), Ok(NodeWord::Name("web-1".to_owned())));
+        assert_eq!(node("node:4"), Ok(NodeArgument::Number(NodeId(4))));
+        assert_eq!(node("web-1"), Ok(NodeArgument::Name("web-1".to_owned())));
 
         for bad in ["latest", "job:x", "v", "instance:7"] {
             let error = job(bad).unwrap_err();

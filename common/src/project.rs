@@ -110,7 +110,7 @@ impl Source<'_> {
 
 /// The conclusions about a project.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Taken {
+pub struct DetectedProject {
     /// A manifest, with a comment for each reason.
     pub manifest: String,
     /// What was concluded from which file, one sentence each.
@@ -128,7 +128,7 @@ pub struct Unknown(String);
 ///
 /// # Errors
 /// What was looked for.
-pub fn recognise(name: &str, source: &Source<'_>) -> Result<Taken, Unknown> {
+pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unknown> {
     let mut draft = Draft::new(name);
     let is_complete = if procfile::add(source, &mut draft) {
         tell_others(source, &mut draft, procfile::FILE);

@@ -24,14 +24,14 @@ use package::{Contents, LeftOut, PackError, Packed};
 use tokio_util::sync::CancellationToken;
 
 use crate::directories::WorkDirectory;
-use crate::environment::{self, Places};
+use crate::environment::{self, ProcessPaths};
 use crate::execute::{Executor, Shared};
 use crate::failure::{failure, failure_of};
 use crate::keep::Keeping;
 use crate::local::Event;
 use crate::removal::discard;
-use crate::runtime::{self, Chosen};
-use crate::sandbox::{Data, KeptMounts, Sandbox, SandboxInputs};
+use crate::runtime::{self, NodeRuntime};
+use crate::sandbox::{DataDirectories, KeptMounts, Sandbox, SandboxInputs};
 use crate::script::Scripts;
 use crate::shared_directories;
 use crate::shim::{LogLimits, Secrets};
@@ -224,18 +224,18 @@ impl Shared {
         cancelled: &CancellationToken,
     ) -> Result<u64, Failure> {
         let home = self.planner.home(assigned.home.as_deref());
-        let places = Places::of(home, directory);
+        let places = ProcessPaths::of(home, directory);
         let mut environment = environment::of_build(assigned, &self.node_tags, &places);
         match &assigned.runtime {
             Some(runtime) => {
-                Chosen::of(runtime)?.add_to(&mut environment, directory, home.is_some())?;
+                NodeRuntime::of(runtime)?.add_to(&mut environment, directory, home.is_some())?;
             }
             None => runtime::add_usual_names(&mut environment, directory, home.is_some())?,
         }
         let user = self.owner(home, &assigned.subject)?;
         let shared = &assigned.shared_directories;
         shared_directories::check(shared, user).await?;
-        let data = Data {
+        let data = DataDirectories {
             directory: self.directories.data(assigned.subject.application_id),
             names: &assigned.directories,
         };

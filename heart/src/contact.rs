@@ -23,7 +23,7 @@ pub(crate) const REMOVED_PAUSE: Duration = Duration::from_secs(60);
 
 /// The context of the two tasks that talk to pacemakers.
 #[derive(Clone, Debug)]
-pub(crate) struct Talking {
+pub(crate) struct PacemakerContext {
     pub(crate) node: NodeId,
     /// The ID of the cluster; if empty, that of the current assignment.
     pub(crate) cluster: String,
@@ -48,7 +48,7 @@ pub(crate) struct Contact {
 /// Under one lock, so that a response right after a judgement is not missed.
 #[derive(Debug, Default)]
 struct ContactState {
-    heard: Heard,
+    heard: ContactTimes,
     /// The result of the last judgement.
     fence: Fence,
     /// True once the cluster has removed this node.
@@ -57,7 +57,7 @@ struct ContactState {
 
 /// When pacemakers responded.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Heard {
+pub(crate) struct ContactTimes {
     /// One TTL after the last acknowledged report was sent, by this heart or an earlier one.
     pub(crate) until: Moment,
     /// When this heart sent its last acknowledged report; its start if there is none.
@@ -69,9 +69,9 @@ pub(crate) struct Heard {
 impl Contact {
     /// The state of a heart that is starting; `until` is left from the heart before it.
     pub(crate) fn new(until: Moment) -> Self {
-        let heard = Heard {
+        let heard = ContactTimes {
             until,
-            ..Heard::default()
+            ..ContactTimes::default()
         };
         Self {
             known: Mutex::new(ContactState {
@@ -112,7 +112,7 @@ impl Contact {
     }
 
     /// When pacemakers responded so far.
-    pub(crate) fn heard(&self) -> Heard {
+    pub(crate) fn heard(&self) -> ContactTimes {
         self.known().heard
     }
 
@@ -123,7 +123,7 @@ impl Contact {
         known.fence
     }
 
-    fn change(&self, change: impl FnOnce(&mut Heard)) {
+    fn change(&self, change: impl FnOnce(&mut ContactTimes)) {
         let mut known = self.known();
         change(&mut known.heard);
         if known.fence != Fence::Open {
@@ -168,7 +168,7 @@ impl FenceRule {
     }
 
     /// The state of the fence at `now`.
-    pub(crate) fn judge(&mut self, heard: Heard, now: Moment) -> Fence {
+    pub(crate) fn judge(&mut self, heard: ContactTimes, now: Moment) -> Fence {
         if !self.is_needed {
             return Fence::Open;
         }
@@ -185,7 +185,7 @@ impl FenceRule {
     }
 
     /// When the fence closes unless a pacemaker responds.
-    pub(crate) fn deadline(&self, heard: Heard) -> Option<Moment> {
+    pub(crate) fn deadline(&self, heard: ContactTimes) -> Option<Moment> {
         match self.fence {
             _ if !self.is_needed => None,
             Fence::Closed => None,
@@ -199,8 +199,8 @@ mod tests {
     use super::*;
 
     /// The contact of a node with a TTL of three seconds.
-    fn heard(acknowledged: u64, confirmed: Option<u64>) -> Heard {
-        Heard {
+    fn heard(acknowledged: u64, confirmed: Option<u64>) -> ContactTimes {
+        ContactTimes {
             until: Moment(acknowledged + 3000),
             acknowledged: Moment(acknowledged),
             confirmed: confirmed.map(Moment),
@@ -239,8 +239,11 @@ mod tests {
     fn a_node_that_nobody_could_replace_is_never_fenced() {
         let mut rule = FenceRule::new(false);
 
-        assert_eq!(rule.judge(Heard::default(), Moment(u64::MAX)), Fence::Open);
-        assert_eq!(rule.deadline(Heard::default()), None);
+        assert_eq!(
+            rule.judge(ContactTimes::default(), Moment(u64::MAX)),
+            Fence::Open
+        );
+        assert_eq!(rule.deadline(ContactTimes::default()), None);
     }
 
     #[tokio::test]

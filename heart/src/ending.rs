@@ -11,7 +11,7 @@ use common::time::{Span, Timestamp};
 use crate::clock::wall_clock;
 use crate::directories::WorkDirectory;
 use crate::last_output;
-use crate::sandbox::{Refused, in_words};
+use crate::sandbox::{LimitEvents, in_words};
 use crate::shim::{
     Ending, ExitRecord, LogLimits, ProcessRecord, StoredSpecification, diagnosis, log,
 };
@@ -199,7 +199,7 @@ fn cause(record: &ExitRecord, stored: &StoredSpecification) -> Option<String> {
 /// The limit that the application exceeded.
 fn limit(record: &ExitRecord, stored: &StoredSpecification) -> Option<String> {
     let limits = stored.specification.sandbox.as_ref()?.limits;
-    let Refused { memory, pids } = record.refused;
+    let LimitEvents { memory, pids } = record.refused;
     // The limit may have been reached long ago, so it explains only an end that fits.
     let was_killed = match record.ending {
         Ending::Signalled { signal } => signal == libc::SIGKILL,

@@ -33,14 +33,14 @@ const RESERVED: [&str; 9] = [
 
 /// The directories of a process, as it sees them.
 #[derive(Clone, Debug)]
-pub(crate) struct Places {
+pub(crate) struct ProcessPaths {
     /// The package.
     pub(crate) home: PathBuf,
     /// The directory for temporary files.
     pub(crate) temporary: PathBuf,
 }
 
-impl Places {
+impl ProcessPaths {
     /// The directories in a sandbox with this home; without one, those of the heart.
     pub(crate) fn of(home: Option<&str>, directory: &WorkDirectory) -> Self {
         match home {
@@ -61,7 +61,7 @@ pub(crate) fn of_instance(
     assigned: &AssignedInstance,
     port: Option<u16>,
     node_tags: &BTreeMap<String, Value>,
-    places: &Places,
+    places: &ProcessPaths,
 ) -> BTreeMap<String, String> {
     let mut environment = base(&assigned.env, places);
     platform(
@@ -92,7 +92,7 @@ pub(crate) fn of_instance(
 pub(crate) fn of_build(
     assigned: &AssignedBuild,
     node_tags: &BTreeMap<String, Value>,
-    places: &Places,
+    places: &ProcessPaths,
 ) -> BTreeMap<String, String> {
     let mut environment = base(&assigned.env, places);
     platform(
@@ -119,7 +119,7 @@ pub(crate) fn secrets_of(assigned: &AssignedInstance) -> Secrets {
     Secrets::part(&mut environment, &assigned.secrets)
 }
 
-fn base(application: &BTreeMap<String, String>, places: &Places) -> BTreeMap<String, String> {
+fn base(application: &BTreeMap<String, String>, places: &ProcessPaths) -> BTreeMap<String, String> {
     let mut environment = BTreeMap::from([
         ("PATH".to_owned(), PATH.to_owned()),
         ("LANG".to_owned(), LANG.to_owned()),
@@ -172,8 +172,8 @@ mod tests {
     use super::*;
     use crate::samples;
 
-    fn directory() -> Places {
-        Places::of(None, &WorkDirectory::at(PathBuf::from("/data/instances/1")))
+    fn directory() -> ProcessPaths {
+        ProcessPaths::of(None, &WorkDirectory::at(PathBuf::from("/data/instances/1")))
     }
 
     #[test]

@@ -29,8 +29,8 @@ use tokio_util::task::TaskTracker;
 
 use crate::crash_point::{Crash, CrashPoint};
 use crate::directories::Directories;
+use crate::disk_space::{DiskSpace, megabytes, shares_blocks};
 use crate::failure::{failure, failure_of};
-use crate::room::{Room, megabytes, shares_blocks};
 pub(crate) use cache::PackageMetadata;
 
 /// Packages fetched and unpacked at once: enough to saturate the network and one core.
@@ -256,7 +256,7 @@ impl Packages {
     }
 
     /// Checks that this many bytes fit, after removing unused packages if necessary. Blocks.
-    fn make_room(&self, room: &Room, needed: u64) -> Result<(), Failure> {
+    fn make_room(&self, room: &DiskSpace, needed: u64) -> Result<(), Failure> {
         if room.check(needed).is_ok() {
             return Ok(());
         }
@@ -271,8 +271,8 @@ impl Packages {
     }
 
     /// The free space for one of the heart's directories.
-    fn room(&self, place: &Path) -> Result<Room, Failure> {
-        Room::of(place, self.directories.root())
+    fn room(&self, place: &Path) -> Result<DiskSpace, Failure> {
+        DiskSpace::of(place, self.directories.root())
             .map_err(|error| failure_of(FailureCode::Disk, &error))
     }
 

@@ -17,7 +17,7 @@ use pacemaker_client::Removal;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::contact::{REMOVED_PAUSE, Talking};
+use crate::contact::{PacemakerContext, REMOVED_PAUSE};
 use crate::crash_point::CrashPoint;
 use crate::kept_assignment::KeptAssignment;
 use pacemaker_client::DiskKey;
@@ -28,7 +28,7 @@ const WATCH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration:
 /// Follows the assignment until the heart shuts down.
 #[derive(Debug)]
 pub(crate) struct Follower {
-    pub(crate) talking: Talking,
+    pub(crate) talking: PacemakerContext,
     /// The newest assignment. This is a state, not a queue, so the main loop may skip older ones.
     pub(crate) newest: watch::Sender<Option<Arc<Assignment>>>,
     /// The key that encrypts the stored assignment.
@@ -116,7 +116,7 @@ impl Follower {
         is_confirmed: bool,
         kept: &mut KeptAssignment,
     ) -> Option<Result<Option<Assignment>, pacemaker_client::Error>> {
-        let Talking { client, node, .. } = &self.talking;
+        let PacemakerContext { client, node, .. } = &self.talking;
         let mut watch = std::pin::pin!(client.watch_assignment(*node, after));
         loop {
             tokio::select! {

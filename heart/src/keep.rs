@@ -25,11 +25,11 @@ use common::time::Span;
 use tokio_util::sync::CancellationToken;
 
 use crate::directories::WorkDirectory;
-use crate::environment::Places;
+use crate::environment::ProcessPaths;
 use crate::execute::Shared;
 use crate::failure::failure;
 use crate::runs;
-use crate::sandbox::{Data, KeptMounts, SandboxInputs};
+use crate::sandbox::{DataDirectories, KeptMounts, SandboxInputs};
 use crate::script::Scripts;
 use crate::shim::{LogLimits, ProcessRecord, Secrets};
 
@@ -133,7 +133,7 @@ impl Keeping<'_> {
             .make_writable(files, user)
             .and_then(|()| self.directory_names())
             .map_err(|error| disk(&error))?;
-        let data = Data {
+        let data = DataDirectories {
             directory: self.data(),
             names: &names,
         };
@@ -159,7 +159,7 @@ impl Keeping<'_> {
             arguments: first.into_iter().chain(arguments).collect(),
             instance: self.instance,
             run_directory: self.directory.keep_run(),
-            directory: Places::of(self.home, files).home,
+            directory: ProcessPaths::of(self.home, files).home,
             environment: BTreeMap::from([("PATH".to_owned(), "/usr/bin:/bin".to_owned())]),
             secrets: Secrets::default(),
             log_directory: self.directory.log(),

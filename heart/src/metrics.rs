@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 use crate::snapshot::Snapshot;
 
-pub(crate) use usage::{Used, count};
+pub(crate) use usage::{UsageCollector, count};
 
 /// All states of instances, with their names in metrics.
 const STATES: [(InstanceState, &str); 7] = [
@@ -115,7 +115,7 @@ impl Metrics {
     pub(crate) fn text(
         &self,
         snapshot: &watch::Receiver<Snapshot>,
-        used: &Used<'_>,
+        used: &UsageCollector<'_>,
         silence: Span,
     ) -> String {
         self.silence.set(silence.duration().as_secs_f64());
@@ -155,7 +155,7 @@ mod tests {
         let metrics = Metrics::new();
         metrics.note_restart();
 
-        let used = Used {
+        let used = UsageCollector {
             assignment: None,
             usages: &Usages::new(),
             names: Names::Shown,

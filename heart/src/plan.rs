@@ -40,7 +40,7 @@ pub enum HeartAction {
 
 /// The state that an instance should have now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Wish {
+enum DesiredState {
     /// Removed completely.
     Gone,
     /// On disk, without a process.
@@ -81,12 +81,12 @@ pub fn kill_at(assignment: &Assignment, local: &Local, id: InstanceId, now: Mome
     now.after(grace).after(KILL_MARGIN)
 }
 
-fn wish(assigned: Option<&AssignedInstance>, held: &LocalInstance, fence: Fence) -> Wish {
+fn wish(assigned: Option<&AssignedInstance>, held: &LocalInstance, fence: Fence) -> DesiredState {
     let Some(assigned) = assigned else {
-        return Wish::Gone;
+        return DesiredState::Gone;
     };
     if assigned.package.digest != held.entry.package.digest {
-        return Wish::Gone;
+        return DesiredState::Gone;
     }
     let is_allowed = match fence {
         Fence::Open => true,
@@ -94,22 +94,22 @@ fn wish(assigned: Option<&AssignedInstance>, held: &LocalInstance, fence: Fence)
         Fence::Closed => false,
     };
     match assigned.goal {
-        InstanceGoal::Registered => Wish::LaidOut,
-        InstanceGoal::Running if assigned.exclusive && !is_allowed => Wish::LaidOut,
-        InstanceGoal::Running => Wish::Running,
+        InstanceGoal::Registered => DesiredState::LaidOut,
+        InstanceGoal::Running if assigned.exclusive && !is_allowed => DesiredState::LaidOut,
+        InstanceGoal::Running => DesiredState::Running,
     }
 }
 
 fn plan_instance(
     id: InstanceId,
     held: &LocalInstance,
-    wish: Wish,
+    wish: DesiredState,
     now: Moment,
 ) -> Option<HeartAction> {
     if let Some(work) = held.work {
         let is_wanted = match work {
-            Work::LayingOut => wish != Wish::Gone,
-            Work::Launching => wish == Wish::Running,
+            Work::LayingOut => wish != DesiredState::Gone,
+            Work::Launching => wish == DesiredState::Running,
             Work::GivingUp | Work::Removing => true,
         };
         return (!is_wanted).then_some(HeartAction::GiveUp(id));
@@ -119,17 +119,22 @@ fn plan_instance(
             (*kill_at <= now).then_some(HeartAction::Kill(id))
         }
         (Condition::Failing { .. }, _)
-        | (Condition::Starting(_) | Condition::Running { .. }, Wish::Gone | Wish::LaidOut) => {
-            Some(HeartAction::Stop(id))
+        | (
+            Condition::Starting(_) | Condition::Running { .. },
+            DesiredState::Gone | DesiredState::LaidOut,
+        ) => Some(HeartAction::Stop(id)),
+        (Condition::Starting(_) | Condition::Running { .. }, DesiredState::Running) => None,
+        (Condition::Idle, _) if !held.is_due(now) && wish != DesiredState::Gone => None,
+        (Condition::Idle, DesiredState::Gone) => {
+            held.is_removable(now).then_some(HeartAction::Remove(id))
         }
-        (Condition::Starting(_) | Condition::Running { .. }, Wish::Running) => None,
-        (Condition::Idle, _) if !held.is_due(now) && wish != Wish::Gone => None,
-        (Condition::Idle, Wish::Gone) => held.is_removable(now).then_some(HeartAction::Remove(id)),
-        (Condition::Idle, Wish::LaidOut | Wish::Running) if !held.entry.is_laid_out => {
+        (Condition::Idle, DesiredState::LaidOut | DesiredState::Running)
+            if !held.entry.is_laid_out =>
+        {
             Some(HeartAction::LayOut(id))
         }
-        (Condition::Idle, Wish::LaidOut) => None,
-        (Condition::Idle, Wish::Running) => Some(HeartAction::Launch(id)),
+        (Condition::Idle, DesiredState::LaidOut) => None,
+        (Condition::Idle, DesiredState::Running) => Some(HeartAction::Launch(id)),
     }
 }
 

@@ -17,7 +17,7 @@ use host::error_chain;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
-use crate::contact::{REMOVED_PAUSE, Talking, node_ttl};
+use crate::contact::{PacemakerContext, REMOVED_PAUSE, node_ttl};
 use crate::crash_point::CrashPoint;
 use crate::execute::Assignments;
 use crate::keep_lease::LeaseKeeper;
@@ -34,7 +34,7 @@ const ACKNOWLEDGED_WITHIN: Duration = Duration::from_secs(6);
 /// Posts reports until the heart shuts down.
 #[derive(Debug)]
 pub(crate) struct Reporter {
-    pub(crate) talking: Talking,
+    pub(crate) talking: PacemakerContext,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) snapshot: watch::Receiver<Snapshot>,
     /// The TTL until an assignment contains it.

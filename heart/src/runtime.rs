@@ -129,12 +129,12 @@ impl Start<'_> {
 }
 
 /// A runtime in the version that a manifest requests.
-pub(crate) struct Chosen {
+pub(crate) struct NodeRuntime {
     runtime: &'static dyn Runtime,
     language: Option<(&'static Language, &'static Installed)>,
 }
 
-impl Chosen {
+impl NodeRuntime {
     /// Chooses the newest matching version on this node.
     pub(crate) fn of(spec: &RuntimeSpec) -> Result<Self, Failure> {
         let plugin = spec.plugin.as_str();

@@ -38,14 +38,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::shim::ProcessIdentity;
 
-pub(crate) use data::Data;
-pub use group::{Group, Refused};
+pub(crate) use data::DataDirectories;
+pub use group::{Group, LimitEvents};
 pub use kept::KeptMounts;
 pub(crate) use kept::open_below;
 pub(crate) use owner::own_all;
 pub use planner::sample;
 pub(crate) use planner::{SandboxInputs, SandboxPlanner, Survey};
-pub(crate) use usage::{Usages, Watched};
+pub(crate) use usage::{UsageMonitor, Usages};
 pub use usage::{in_words, size};
 
 /// The directory of `pm` itself and of the runtime's commands.
@@ -178,7 +178,7 @@ impl Sandbox {
     }
 
     /// How often the limits stopped these processes.
-    pub(crate) fn refused(&self) -> Refused {
+    pub(crate) fn refused(&self) -> LimitEvents {
         self.group.as_ref().map(Group::refused).unwrap_or_default()
     }
 

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use crate::adopt;
 use crate::clock::Clock;
 use crate::config::{self, Config};
-use crate::contact::{Contact, FenceRule, Talking, node_ttl};
+use crate::contact::{Contact, FenceRule, PacemakerContext, node_ttl};
 use crate::crash_point::Crash;
 use crate::directories::{Directories, WorkDirectory};
 use crate::execute::{Assignments, Executor, Stage, Supervision};
@@ -32,11 +32,11 @@ use crate::keep_lease::LeaseKeeper;
 use crate::kept_assignment;
 use crate::local::journal::{self, Journal};
 use crate::local::{Condition, Local};
-use crate::metrics::{Metrics, Used, count};
+use crate::metrics::{Metrics, UsageCollector, count};
 use crate::ports::Ports;
 use crate::report::Reporter;
 use crate::runs::Runs;
-use crate::sandbox::{SandboxPlanner, Survey, Usages, Watched};
+use crate::sandbox::{SandboxPlanner, Survey, UsageMonitor, Usages};
 use crate::shim::{BootTime, LeaseFile, ProcessIdentity};
 use crate::snapshot::Snapshot;
 use crate::sync::Sync;
@@ -146,7 +146,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         newest,
         key: found.key,
     };
-    let (watched, usages) = Watched::new(executor.clone(), snapshot.clone());
+    let (watched, usages) = UsageMonitor::new(executor.clone(), snapshot.clone());
     let told = Observations {
         metrics,
         snapshot,
@@ -212,7 +212,7 @@ struct Observations {
 impl Observations {
     fn reporter(
         &self,
-        talking: Talking,
+        talking: PacemakerContext,
         config: &Config,
         lease: Option<LeaseFile>,
         planner: &SandboxPlanner,
@@ -241,7 +241,7 @@ impl Observations {
     fn text(&self, names: Names) -> String {
         let usages = Arc::clone(&self.usages.borrow());
         let assignment = self.assignments.borrow().clone();
-        let used = Used {
+        let used = UsageCollector {
             assignment: assignment.as_deref(),
             usages: &usages,
             names,
@@ -271,8 +271,8 @@ fn talking(
     clock: Clock,
     contact: &Arc<Contact>,
     ending: &CancellationToken,
-) -> Talking {
-    Talking {
+) -> PacemakerContext {
+    PacemakerContext {
         node: config.node,
         cluster: config.cluster.clone(),
         client: config.client.clone(),
@@ -287,7 +287,7 @@ fn talking(
 /// The tasks that run until the heart ends.
 struct Tasks {
     follower: Follower,
-    watched: Watched,
+    watched: UsageMonitor,
     reporter: Reporter,
     sync: Sync,
     executor: Executor,

@@ -38,7 +38,7 @@ use pacemaker_core::command::{Command, NoteBackup};
 use pacemaker_core::services::DueBackup;
 
 use crate::blobs::Packages;
-use crate::duties::{Duty, Next};
+use crate::duties::{AttemptOutcome, Duty};
 use crate::leader::Leader;
 use crate::one_off::OneOffs;
 use crate::raft::Proposer;
@@ -52,7 +52,7 @@ pub(crate) use self::recovery::Recoveries;
 pub(crate) use self::storage::read;
 pub(crate) use self::test_restore::TestRestores;
 pub(crate) use self::upgrade::{OldDataDeletions, Upgrades};
-pub(crate) use self::upkeep::{Discards, Upkeep};
+pub(crate) use self::upkeep::{BackupSchedule, Discards};
 
 /// Attempts at an order before it fails: nodes and servers may be unavailable for a moment.
 const TRIES: u32 = 3;
@@ -71,7 +71,7 @@ pub(crate) struct BackupKeeper {
 }
 
 /// Bytes that an order has stored.
-struct Stored {
+struct StoredObject {
     content: PackageReference,
     place: BackupLocation,
     /// The size of the data in the service at that time, if known.
@@ -116,13 +116,14 @@ impl Duty for BackupKeeper {
         pending.collect()
     }
 
-    async fn attempt(&self, pending: &mut PendingOrder) -> Next {
+    async fn attempt(&self, pending: &mut PendingOrder) -> AttemptOutcome {
         let due = &pending.due;
         pending.tries += 1;
         let outcome = self.carry_out((due, &mut pending.tried)).await;
         let failure = outcome.as_ref().err().map(io::Error::kind);
-        let swaps =
-            due.order.restore.is_some() || due.order.import.is_some() || due.order.moves.is_some();
+        let swaps = (due.order.restore.is_some() && due.order.copy.is_none())
+            || due.order.import.is_some()
+            || due.order.moves.is_some();
         pending.is_half_done = match failure {
             // Waiting for a machine that died during a backup would block the restore on another one.
             _ if !swaps => false,
@@ -136,11 +137,11 @@ impl Duty for BackupKeeper {
         match outcome {
             Err(error) if pending.is_half_done || may_repeat => {
                 tracing::info!(application = %due.application, service = %due.service, %error, "could not carry out a backup order: trying again");
-                Next::RetryAfter(PAUSE)
+                AttemptOutcome::RetryAfter(PAUSE)
             }
             outcome => {
                 self.record(due, outcome).await;
-                Next::Done
+                AttemptOutcome::Done
             }
         }
     }
@@ -161,7 +162,7 @@ impl BackupKeeper {
         }
     }
 
-    async fn record(&self, due: &DueBackup, outcome: io::Result<Option<Stored>>) {
+    async fn record(&self, due: &DueBackup, outcome: io::Result<Option<StoredObject>>) {
         if outcome.is_err() {
             self.clean_up(due).await;
         }
@@ -185,7 +186,7 @@ impl BackupKeeper {
     }
 
     /// Tries an order once, and returns what was stored.
-    async fn carry_out(&self, attempt: Attempt<'_>) -> io::Result<Option<Stored>> {
+    async fn carry_out(&self, attempt: Attempt<'_>) -> io::Result<Option<StoredObject>> {
         let due = attempt.0;
         if let Some(moves) = due.order.moves {
             if moves.has_arrived {
@@ -249,7 +250,7 @@ impl BackupKeeper {
     }
 
     /// Makes a backup and stores it.
-    async fn make(&self, attempt: Attempt<'_>) -> io::Result<Stored> {
+    async fn make(&self, attempt: Attempt<'_>) -> io::Result<StoredObject> {
         let due = attempt.0;
         let word = match due.order.moves {
             Some(_) => "pack",

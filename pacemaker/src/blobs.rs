@@ -7,13 +7,14 @@
 //! | [`whole`] | named by their digest; arrive in parts, are verified and never change. [`push`] brings one to a majority, [`fetch`] gets what is lacking | [`packages`] |
 //! | [`growing`] | named by a number; written piece by piece, read and followed meanwhile | [`job_logs`], the same on all pacemakers; [`cron_logs`], where the request was made |
 //!
-//! Every file leaves room for the log on its disk ([`room`]); one that does not fit is refused with an explanation.
+//! Every file leaves room for the log on its disk ([`disk_space`]); one that does not fit is refused with an explanation.
 //! Files that the state does not name are deleted after an hour.
 //!
 //! This module never decides which files are named; that is up to the state.
 
 mod cron_logs;
 mod disk;
+mod disk_space;
 #[cfg(test)]
 mod fake_http_peer;
 mod fetch;
@@ -22,7 +23,6 @@ mod job_logs;
 mod majority;
 mod packages;
 mod push;
-mod room;
 mod whole;
 
 use std::io;
@@ -42,7 +42,7 @@ pub(crate) use self::job_logs::{Chunk, ForwardOutcome, JobLogs, ShareError};
 pub(crate) use self::packages::Packages;
 use self::packages::UnusedPackages;
 pub(crate) use self::push::PushError;
-pub(crate) use self::whole::{Incoming, ReceiveError, Received};
+pub(crate) use self::whole::{Incoming, ReceiveError, UploadProgress};
 use crate::metrics::Metrics;
 use crate::peers::Pacemakers;
 use crate::raft::Proposer;

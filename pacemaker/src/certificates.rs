@@ -34,7 +34,7 @@ use tokio::time::Instant;
 pub(crate) use self::acme::read_customer_key;
 use self::limits::Limits;
 pub(crate) use self::sealed::{for_routers, known, seal_customer_key, seal_key};
-use crate::duties::{Duty, Next};
+use crate::duties::{AttemptOutcome, Duty};
 use crate::one_off::OneOffs;
 use crate::raft::Proposer;
 use pacemaker_core::records::certificates::{Account, Acme, Authority};
@@ -102,7 +102,7 @@ impl Duty for CertificateKeeper {
             .collect()
     }
 
-    async fn attempt(&self, (task, backoff): &mut Self::Task) -> Next {
+    async fn attempt(&self, (task, backoff): &mut Self::Task) -> AttemptOutcome {
         let is_done = match task {
             CertificateTask::Account(acme) => self.make_account(acme).await,
             CertificateTask::Hostname(name) => self.see_to(name).await,
@@ -116,9 +116,9 @@ impl Duty for CertificateKeeper {
             }
         };
         if is_done {
-            Next::Done
+            AttemptOutcome::Done
         } else {
-            Next::RetryAfter(backoff.next_wait())
+            AttemptOutcome::RetryAfter(backoff.next_wait())
         }
     }
 }

@@ -45,12 +45,12 @@ pub(crate) trait Duty: Clone + Send + Sync + 'static {
     fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)>;
 
     /// Tries to complete a task. After a pause, it may no longer be due.
-    fn attempt(&self, task: &mut Self::Task) -> impl Future<Output = Next> + Send;
+    fn attempt(&self, task: &mut Self::Task) -> impl Future<Output = AttemptOutcome> + Send;
 }
 
 /// What follows an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Next {
+pub(crate) enum AttemptOutcome {
     /// The task ends. If it is still due, it starts again.
     Done,
     /// Another attempt, after this pause.
@@ -121,8 +121,8 @@ async fn complete<D: Duty>(duty: D, mut task: D::Task) {
     loop {
         let attempt = AssertUnwindSafe(duty.attempt(&mut task)).catch_unwind();
         let pause = match attempt.await {
-            Ok(Next::Done) => return,
-            Ok(Next::RetryAfter(pause)) => pause,
+            Ok(AttemptOutcome::Done) => return,
+            Ok(AttemptOutcome::RetryAfter(pause)) => pause,
             Err(_) => {
                 tracing::error!("a task of the leader panicked: trying again in a minute");
                 PANIC_PAUSE
@@ -153,11 +153,11 @@ mod tests {
             due.map(|(number, _)| (number, number)).collect()
         }
 
-        async fn attempt(&self, task: &mut usize) -> Next {
+        async fn attempt(&self, task: &mut usize) -> AttemptOutcome {
             match self.0[*task].fetch_add(1, Ordering::Relaxed) {
                 0 => panic!("a defect"),
-                1 => Next::RetryAfter(PANIC_PAUSE),
-                _ => Next::Done,
+                1 => AttemptOutcome::RetryAfter(PANIC_PAUSE),
+                _ => AttemptOutcome::Done,
             }
         }
     }

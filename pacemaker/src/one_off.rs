@@ -17,7 +17,7 @@ use pacemaker_core::command::Rejection;
 
 use crate::replica::Replica;
 use crate::sealing::{OpenError, Sealer};
-use crate::services::Means;
+use crate::services::ProviderContext;
 
 /// The first number for instances that are not in the state, whose own numbers never get this high.
 const FIRST_ONE_OFF: u64 = 1 << 48;
@@ -67,8 +67,8 @@ pub(crate) enum NotRun {
 
 impl OneOffs {
     /// What providers of services need.
-    pub(crate) fn means(&self) -> Means {
-        Means {
+    pub(crate) fn means(&self) -> ProviderContext {
+        ProviderContext {
             replica: Arc::clone(&self.replica),
             sealer: Arc::clone(&self.sealer),
             programs: Arc::clone(&self.programs),

@@ -24,7 +24,7 @@ use pacemaker_core::applications::DueFetch;
 use pacemaker_core::command::{self, Command, CreateToken, NoteFetch, Rejection, RevokeToken};
 use serde::{Deserialize, Serialize};
 
-use crate::duties::{Duty, Next};
+use crate::duties::{AttemptOutcome, Duty};
 use crate::one_off::{NotRun, OneOffs};
 use crate::raft::{ProposeError, Proposer};
 use crate::random::random_key;
@@ -115,10 +115,10 @@ impl Duty for Repositories {
             .collect()
     }
 
-    async fn attempt(&self, (due, tries): &mut Self::Task) -> Next {
+    async fn attempt(&self, (due, tries): &mut Self::Task) -> AttemptOutcome {
         let error = match self.once(due).await {
             // This continues when something has changed. Others have their turn in the meantime.
-            Ok(()) | Err(RetryReason::Removing) => return Next::Done,
+            Ok(()) | Err(RetryReason::Removing) => return AttemptOutcome::Done,
             Err(error) => error,
         };
         *tries += 1;
@@ -129,9 +129,9 @@ impl Duty for Repositories {
             ..Outcome::default()
         };
         if *tries >= TRIES && self.note(due, lost).await.is_ok() {
-            return Next::Done;
+            return AttemptOutcome::Done;
         }
-        Next::RetryAfter(RETRY_PAUSE)
+        AttemptOutcome::RetryAfter(RETRY_PAUSE)
     }
 }
 

@@ -39,14 +39,14 @@ use serde_json::{Map, Value};
 
 use crate::replica::Replica;
 use crate::sealing::Sealer;
-use crate::services::servers::Own;
+use crate::services::servers::ManagedService;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::services::Offer;
 
 pub(crate) use self::beside::{DataBeside, Swap};
 pub(crate) use self::postgres::wal::{LogState, WalReader};
-pub(crate) use self::providing::Providing;
-pub(crate) use self::transfer::{Content, Taking, Transfer};
+pub(crate) use self::providing::ServiceDuty;
+pub(crate) use self::transfer::{Content, ImportTarget, Transfer};
 
 /// All providers.
 const PROVIDERS: &[&dyn Provider] = &[
@@ -72,7 +72,7 @@ type Checked = io::Result<String>;
 
 /// What providers need; clones share their state.
 #[derive(Clone, Debug)]
-pub(crate) struct Means {
+pub(crate) struct ProviderContext {
     pub(crate) replica: Arc<Replica>,
     pub(crate) sealer: Arc<Sealer>,
     /// The directory of an administrator's programs.
@@ -161,7 +161,7 @@ trait Provider: Sync {
     }
 
     /// Imports an export, if the provider copies everything.
-    async fn import(&self, _: ServiceRequest, _: Content, _: Taking) -> io::Result<()> {
+    async fn import(&self, _: ServiceRequest, _: Content, _: ImportTarget) -> io::Result<()> {
         let why = "its own client must import it";
         Err(io::Error::new(io::ErrorKind::Unsupported, why))
     }
@@ -214,7 +214,7 @@ fn provider(order: &ServiceRequest) -> io::Result<&'static dyn Provider> {
 }
 
 /// Checks whether the server of an offer allows what is needed, and returns its version.
-pub(crate) async fn check(name: &PluginName, offer: Offer, means: &Means) -> Checked {
+pub(crate) async fn check(name: &PluginName, offer: Offer, means: &ProviderContext) -> Checked {
     let invalid = |error: common::id::NameError| io::Error::other(error.to_string());
     let order = ServiceRequest {
         owner: ApplicationId(0),
@@ -243,7 +243,7 @@ pub(crate) async fn check(name: &PluginName, offer: Offer, means: &Means) -> Che
 pub(crate) async fn version(
     application: ApplicationId,
     service: &ServiceName,
-    means: &Means,
+    means: &ProviderContext,
 ) -> io::Result<String> {
     let known = means
         .replica
@@ -261,7 +261,7 @@ pub(crate) async fn version(
 }
 
 /// The sizes of an application's services, as far as their servers report them quickly.
-pub(crate) async fn sizes(application: ApplicationId, means: &Means) -> Vec<ServiceSize> {
+pub(crate) async fn sizes(application: ApplicationId, means: &ProviderContext) -> Vec<ServiceSize> {
     let known = means
         .replica
         .read(|state| state.applications().get(&application).cloned());
@@ -287,12 +287,12 @@ pub(crate) async fn sizes(application: ApplicationId, means: &Means) -> Vec<Serv
 fn existing(
     application: &Application,
     service: &ServiceSpec,
-    means: &Means,
+    means: &ProviderContext,
 ) -> io::Result<ServiceRequest> {
-    let Means {
+    let ProviderContext {
         replica, sealer, ..
     } = means;
-    let own = Own {
+    let own = ManagedService {
         replica,
         sealer,
         owner: application.id,

@@ -17,7 +17,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use crate::backups::{
-    Archiver, BackupKeeper, Discards, OldDataDeletions, Recoveries, TestRestores, Upgrades, Upkeep,
+    Archiver, BackupKeeper, BackupSchedule, Discards, OldDataDeletions, Recoveries, TestRestores,
+    Upgrades,
 };
 use crate::blobs::{Blobs, CronLogs, Packages};
 use crate::certificates::CertificateKeeper;
@@ -39,7 +40,7 @@ use crate::raft::{self, Proposer};
 use crate::replica::Replica;
 use crate::repositories::{AbandonedPreviews, Repositories};
 use crate::sealing::Sealer;
-use crate::services::Providing;
+use crate::services::ServiceDuty;
 use crate::statistics::Rounds;
 use crate::{scraper, thread};
 
@@ -227,7 +228,7 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
     };
     let repositories = Repositories::new(proposer, one_offs);
     let backups = BackupKeeper::new(proposer, &api.leader, one_offs, &api.packages);
-    let services = Providing::new(proposer, one_offs.means(), &api.job_logs);
+    let services = ServiceDuty::new(proposer, one_offs.means(), &api.job_logs);
     tasks.spawn(duties.clone().run(services));
     tasks.spawn(duties.clone().run(repositories.clone()));
     tasks.spawn(duties.clone().run(AbandonedPreviews(repositories)));
@@ -238,7 +239,7 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
     tasks.spawn(duties.clone().run(Recoveries(backups.clone())));
     tasks.spawn(duties.clone().run(Discards(backups.clone())));
     tasks.spawn(duties.clone().run(TestRestores(backups.clone())));
-    tasks.spawn(duties.clone().run(Upkeep(backups)));
+    tasks.spawn(duties.clone().run(BackupSchedule(backups)));
     tasks.spawn(duties.run(CertificateKeeper::new(proposer, one_offs)));
 }
 

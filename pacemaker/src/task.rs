@@ -37,7 +37,7 @@ pub(crate) struct DelegatedTask {
 }
 
 /// What a running task reports.
-pub(crate) enum Said {
+pub(crate) enum TaskEvent {
     /// Standard output.
     Output(Vec<u8>),
     /// Standard error.
@@ -54,7 +54,7 @@ pub(crate) struct TaskResult {
 }
 
 /// A running task, which is stopped when this is dropped.
-pub(crate) struct Doing {
+pub(crate) struct RunningTask {
     pieces: Pin<Box<dyn Stream<Item = reqwest::Result<Bytes>> + Send>>,
     frames: Frames,
     _until_over: DropGuard,
@@ -66,7 +66,7 @@ impl OneOffs {
         &self,
         task: DelegatedTask,
         input: impl Stream<Item = Bytes> + Send + 'static,
-    ) -> Result<Doing, NotRun> {
+    ) -> Result<RunningTask, NotRun> {
         self.run_task_except(Vec::new(), task, input).await
     }
 
@@ -76,7 +76,7 @@ impl OneOffs {
         mut tried: Vec<NodeId>,
         task: DelegatedTask,
         input: impl Stream<Item = Bytes> + Send + 'static,
-    ) -> Result<Doing, NotRun> {
+    ) -> Result<RunningTask, NotRun> {
         // The input is only taken once a node has accepted the task.
         let input = Arc::new(Mutex::new(Some(input)));
         let mut refusal = None;
@@ -108,7 +108,7 @@ impl OneOffs {
                 Ok(answer) => {
                     // If the receiver is gone, the node has closed the connection, which is noticed below.
                     accept.send(()).unwrap_or_default();
-                    return Ok(Doing::new(answer, until_over));
+                    return Ok(RunningTask::new(answer, until_over));
                 }
                 Err(error) => {
                     refusal.get_or_insert(error);
@@ -126,7 +126,7 @@ impl OneOffs {
         tried: &mut Vec<NodeId>,
         arguments: Vec<String>,
         input: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
-    ) -> Result<Doing, NotRun> {
+    ) -> Result<RunningTask, NotRun> {
         let drawn = self.draw_client(application, tried);
         // All nodes have been tried, and may have recovered.
         let drawn = drawn.or_else(|_| self.draw_client(application, &[]));
@@ -150,7 +150,7 @@ impl OneOffs {
         let all = stream::once(async { Ok::<_, io::Error>(begin) });
         let all = all.chain(pieces).chain(end).chain(rest);
         let answer = self.begin(node, Body::wrap_stream(all)).await?;
-        Ok(Doing::new(answer, until_over))
+        Ok(RunningTask::new(answer, until_over))
     }
 
     fn told(&self, task: &DelegatedTask, mut assigned: AssignedInstance) -> HeartRun {
@@ -179,7 +179,7 @@ fn take<T>(shared: &Mutex<Option<T>>) -> Option<T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner).take()
 }
 
-impl Doing {
+impl RunningTask {
     fn new(answer: reqwest::Response, until_over: DropGuard) -> Self {
         Self {
             pieces: Box::pin(answer.bytes_stream()),
@@ -193,9 +193,9 @@ impl Doing {
         let (mut output, mut errors) = (Vec::new(), Vec::new());
         loop {
             match self.next().await {
-                Said::Output(bytes) => keep_last(&mut output, &bytes),
-                Said::Errors(bytes) => keep_last(&mut errors, &bytes),
-                Said::End(end) => {
+                TaskEvent::Output(bytes) => keep_last(&mut output, &bytes),
+                TaskEvent::Errors(bytes) => keep_last(&mut errors, &bytes),
+                TaskEvent::End(end) => {
                     return TaskResult {
                         end,
                         output,
@@ -207,14 +207,14 @@ impl Doing {
     }
 
     /// The next report. If the node is lost, the task ends without an exit code.
-    pub(crate) async fn next(&mut self) -> Said {
+    pub(crate) async fn next(&mut self) -> TaskEvent {
         loop {
             match self.frames.next_frame() {
-                Ok(Some((FrameKind::Output, content))) => return Said::Output(content),
-                Ok(Some((FrameKind::Errors, content))) => return Said::Errors(content),
+                Ok(Some((FrameKind::Output, content))) => return TaskEvent::Output(content),
+                Ok(Some((FrameKind::Errors, content))) => return TaskEvent::Errors(content),
                 Ok(Some((FrameKind::End, content))) => {
                     let end = serde_json::from_slice(&content);
-                    return end.map_or_else(|_| lost(), Said::End);
+                    return end.map_or_else(|_| lost(), TaskEvent::End);
                 }
                 Ok(Some((
                     FrameKind::Begin | FrameKind::Input | FrameKind::InputEnd | FrameKind::Size,
@@ -240,8 +240,8 @@ pub(crate) fn keep_last(kept: &mut Vec<u8>, more: &[u8]) {
 /// Why a task ended if its node was lost.
 pub(crate) const LOST: &str = "the node that ran it stopped answering";
 
-fn lost() -> Said {
-    Said::End(RunEnd {
+fn lost() -> TaskEvent {
+    TaskEvent::End(RunEnd {
         code: None,
         message: Some(LOST.to_owned()),
     })

@@ -9,7 +9,7 @@ use common::revision::Revision;
 
 use super::failed;
 use crate::access::GlobalArguments;
-use crate::deploy::{self, DeployArguments, Deployed};
+use crate::deploy::{self, DeployArguments, DeployOutput};
 use crate::error::CommandError;
 use crate::output::Output;
 use crate::progress::write_stderr;
@@ -51,7 +51,7 @@ pub(super) async fn run(
     };
     let deployed = deploy::deploy_source(&source, &arguments, global).await;
     match &deployed {
-        Ok(Deployed { version, urls, .. }) => {
+        Ok(DeployOutput { version, urls, .. }) => {
             let words = format!("It is version {version}.");
             let url = urls.first().map(String::as_str);
             reporter.tell(Progress::Deployed, &words, url).await;
@@ -59,7 +59,7 @@ pub(super) async fn run(
         Err(error) => reporter.tell(Progress::Failed, &error.why, None).await,
     }
     let (version, url) = match &deployed {
-        Ok(Deployed { version, urls, .. }) => (Some(*version), urls.first().cloned()),
+        Ok(DeployOutput { version, urls, .. }) => (Some(*version), urls.first().cloned()),
         Err(_) => (None, None),
     };
     let fetched = Fetched {

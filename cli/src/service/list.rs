@@ -110,7 +110,7 @@ fn row(application: &ApplicationView, service: &ServiceView, sizes: &Sizes) -> V
 
 /// A service, as JSON for programs.
 #[derive(Serialize)]
-struct Shown {
+struct ServiceOutput {
     #[serde(flatten)]
     service: ServiceView,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -127,7 +127,7 @@ pub(super) async fn show(
     let (application, service) = find(connection, target, &doing).await?;
     let bytes = sizes(connection, &application).await.remove(&service.name);
     let archive = recover::archive(connection, &application, &service).await;
-    let shown = Shown {
+    let shown = ServiceOutput {
         service,
         bytes,
         archive,
@@ -137,8 +137,8 @@ pub(super) async fn show(
         .result(&shown, |shown| in_words(&application, shown))
 }
 
-fn in_words(application: &ApplicationView, shown: &Shown) -> String {
-    let Shown {
+fn in_words(application: &ApplicationView, shown: &ServiceOutput) -> String {
+    let ServiceOutput {
         service,
         bytes: size,
         archive,

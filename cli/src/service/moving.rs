@@ -10,7 +10,7 @@ use crate::confirm;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandError;
 use crate::suggestion::without_asking;
-use crate::value::{self, NodeWord};
+use crate::value::{self, NodeArgument};
 
 /// Arguments of `pm service move`.
 #[derive(Debug, Args)]
@@ -19,7 +19,7 @@ pub(crate) struct MoveArguments {
     target: ServiceTarget,
     /// The node's number or name, as in `pm node list`.
     #[arg(long, value_name = "NODE", value_parser = value::node)]
-    to: NodeWord,
+    to: NodeArgument,
     /// Skip the confirmation prompt.
     #[arg(long)]
     yes: bool,

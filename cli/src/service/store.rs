@@ -68,20 +68,20 @@ pub(super) async fn run(
     for failure in failures {
         connection.progress.line(&failure);
     }
-    let stored = Stored { view, unknown };
+    let stored = StoreOutput { view, unknown };
     connection.output.result(&stored, in_words)
 }
 
 /// Describes where backups are kept, and lists unknown ones.
 #[derive(Serialize)]
-struct Stored {
+struct StoreOutput {
     #[serde(flatten)]
     view: BucketView,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unknown: Vec<UnknownBackup>,
 }
 
-fn in_words(stored: &Stored) -> String {
+fn in_words(stored: &StoreOutput) -> String {
     let place = match &stored.view.url {
         Some(url) => format!("Backups are kept in {url}."),
         None => "Pacemakers keep the backups, up to 1 GiB each.".to_owned(),

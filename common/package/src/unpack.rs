@@ -55,13 +55,13 @@ impl Default for Limits {
 
 /// The mode and time of an entry.
 #[derive(Clone, Copy, Debug)]
-struct Looks {
+struct EntryMetadata {
     mode: u32,
     /// Seconds since 1970.
     modified: u64,
 }
 
-impl Looks {
+impl EntryMetadata {
     fn modified(self) -> SystemTime {
         SystemTime::UNIX_EPOCH + Duration::from_secs(self.modified)
     }

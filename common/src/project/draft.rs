@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Taken;
+use super::DetectedProject;
 use crate::keep::KeptPath;
 use crate::manifest::{runtime, variable_name};
 
@@ -195,7 +195,7 @@ impl Draft {
     }
 
     /// Writes the manifest.
-    pub(super) fn finish(mut self) -> Taken {
+    pub(super) fn finish(mut self) -> DetectedProject {
         let processes = self.processes.iter_mut().map(|process| &mut process.env);
         let mut refused = Vec::new();
         for env in processes.chain([&mut self.env]) {
@@ -222,7 +222,7 @@ impl Draft {
             ));
         }
         let notices = self.notices.iter();
-        Taken {
+        DetectedProject {
             reasons: self.reasons(),
             notices: notices
                 .map(|notice| notice.replace(APP, &self.name))

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::manifest;
-use common::project::{Source, Taken, Unknown, recognise};
+use common::project::{DetectedProject, Source, Unknown, recognise};
 
-pub(crate) fn taken(files: &[(&str, &str)]) -> Result<Taken, Unknown> {
+pub(crate) fn taken(files: &[(&str, &str)]) -> Result<DetectedProject, Unknown> {
     let texts: BTreeMap<&str, &str> = files.iter().copied().collect();
     let paths: BTreeSet<String> = texts.keys().map(|path| (*path).to_owned()).collect();
     let read = |path: &str| texts.get(path).map(|text| (*text).to_owned());

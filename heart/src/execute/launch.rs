@@ -14,14 +14,14 @@ use crate::build::Cache;
 use crate::crash_point::CrashPoint;
 use crate::directories::WorkDirectory;
 use crate::ending;
-use crate::environment::{self, Places};
+use crate::environment::{self, ProcessPaths};
 use crate::failure::{failure, failure_of};
 use crate::health::StartCheck;
 use crate::keep::{self, Keeping};
 use crate::local::journal::Written;
 use crate::local::{Event, FENCE_GRACE};
-use crate::runtime::{Chosen, Start};
-use crate::sandbox::{Data, KeptMounts, Mount, PM, Sandbox, SandboxInputs};
+use crate::runtime::{NodeRuntime, Start};
+use crate::sandbox::{DataDirectories, KeptMounts, Mount, PM, Sandbox, SandboxInputs};
 use crate::script::{STARTUP_LIMIT, Scripts};
 use crate::shared_directories;
 use crate::shim::{Lease, LogLimits, ProcessRecord, Secrets, Specification, Streams};
@@ -87,7 +87,11 @@ impl Launch {
     }
 
     /// Creates the application's directories. Returns the mount that only the client of a service sees.
-    fn make_data(&self, data: &Data<'_>, user: Option<u32>) -> io::Result<Option<Mount>> {
+    fn make_data(
+        &self,
+        data: &DataDirectories<'_>,
+        user: Option<u32>,
+    ) -> io::Result<Option<Mount>> {
         data.make(user)?;
         let has_files = self.is_client() && !data.names.is_empty();
         has_files.then(|| data.mount_for_client(user)).transpose()
@@ -133,9 +137,9 @@ impl Executor {
 }
 
 /// What the process of an instance and its startup commands need.
-struct Prepared {
+struct PreparedLaunch {
     directory: WorkDirectory,
-    places: Places,
+    places: ProcessPaths,
     environment: BTreeMap<String, String>,
     secrets: Secrets,
     arguments: Vec<String>,
@@ -182,18 +186,18 @@ impl Shared {
         Ok(process)
     }
 
-    fn prepare(&self, launch: &Launch) -> Result<Prepared, Failure> {
+    fn prepare(&self, launch: &Launch) -> Result<PreparedLaunch, Failure> {
         let assigned = &launch.assigned;
         let directory = self.directories.instance(assigned.id);
         let home = self.planner.home(assigned.home.as_deref());
-        let places = Places::of(home, &directory);
+        let places = ProcessPaths::of(home, &directory);
         let mut environment =
             environment::of_instance(assigned, launch.port, &self.node_tags, &places);
-        let runtime = Chosen::of(&assigned.runtime)?;
+        let runtime = NodeRuntime::of(&assigned.runtime)?;
         let arguments = self.arguments(launch, &runtime)?;
         runtime.add_to(&mut environment, &directory, home.is_some())?;
         let user = self.owner(home, &assigned.subject)?;
-        let data = Data {
+        let data = DataDirectories {
             directory: self.directories.data(assigned.subject.application_id),
             names: &assigned.directories,
         };
@@ -231,7 +235,7 @@ impl Shared {
             })
         });
         let sandbox = sandbox.transpose()?;
-        Ok(Prepared {
+        Ok(PreparedLaunch {
             directory,
             places,
             secrets: Secrets::part(&mut environment, &assigned.secrets),
@@ -243,7 +247,7 @@ impl Shared {
     }
 
     /// The program to start, and its arguments.
-    fn arguments(&self, launch: &Launch, runtime: &Chosen) -> Result<Vec<String>, Failure> {
+    fn arguments(&self, launch: &Launch, runtime: &NodeRuntime) -> Result<Vec<String>, Failure> {
         let assigned = &launch.assigned;
         let directory = self.directories.instance(assigned.id);
         let pm = match self.planner.home(assigned.home.as_deref()) {
@@ -314,7 +318,7 @@ impl Shared {
     }
 }
 
-impl Prepared {
+impl PreparedLaunch {
     fn startup<'a>(&self, assigned: &'a AssignedInstance) -> Scripts<'a> {
         Scripts {
             scripts: &assigned.startup,

@@ -67,7 +67,7 @@ impl Executor {
             ));
         }
         let owner = self.owner(assigned.home.as_deref(), &assigned.subject)?;
-        let work = LayingOut {
+        let work = LayoutTask {
             executor: self.clone(),
             assigned: assigned.clone(),
             directory: self.directories.instance(assigned.id),
@@ -81,7 +81,7 @@ impl Executor {
 }
 
 /// The work of laying out one instance; blocks.
-struct LayingOut {
+struct LayoutTask {
     executor: Executor,
     assigned: AssignedInstance,
     directory: WorkDirectory,
@@ -89,7 +89,7 @@ struct LayingOut {
     owner: Option<u32>,
 }
 
-impl LayingOut {
+impl LayoutTask {
     fn carry_out(&self) -> Result<(), Failure> {
         std::fs::create_dir_all(self.directory.root()).map_err(disk)?;
         if let Err(error) = crate::keep::save_replaced(&self.directory) {

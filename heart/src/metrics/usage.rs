@@ -19,7 +19,7 @@ type Labels = Vec<(&'static str, String)>;
 type Series = Family<Labels, Gauge<f64, AtomicU64>>;
 
 /// The source of the series.
-pub(crate) struct Used<'a> {
+pub(crate) struct UsageCollector<'a> {
     /// The assignment, which has the names of the instances.
     pub(crate) assignment: Option<&'a Assignment>,
     /// What each instance uses.
@@ -28,7 +28,7 @@ pub(crate) struct Used<'a> {
     pub(crate) names: Names,
 }
 
-impl Used<'_> {
+impl UsageCollector<'_> {
     /// Appends the series to a text.
     pub(super) fn encode(&self, text: &mut String) -> fmt::Result {
         let [memory, cpu, disk] = std::array::from_fn(|_| Series::default());
@@ -118,7 +118,7 @@ mod tests {
         let usages = Usages::from([(InstanceId(1), usage.clone()), (InstanceId(2), usage)]);
         let text = |names| {
             let mut text = String::new();
-            let used = Used {
+            let used = UsageCollector {
                 assignment: Some(&assignment),
                 usages: &usages,
                 names,

@@ -22,8 +22,8 @@ impl Sandbox {
         };
         let gone = || io::Error::new(io::ErrorKind::NotFound, "the instance has just ended");
         let inputs = self.beside.as_ref().map(ProcessIdentity::open_pidfd);
-        let door = inputs.transpose()?.flatten().ok_or_else(gone)?;
-        let list = setns(door, owned | CloneFlags::CLONE_NEWPID);
+        let namespace = inputs.transpose()?.flatten().ok_or_else(gone)?;
+        let list = setns(namespace, owned | CloneFlags::CLONE_NEWPID);
         list.map_err(said("the instance's processes"))
     }
 
@@ -38,7 +38,7 @@ impl Sandbox {
         ];
         for (name, kind) in apart {
             let joined = File::open(format!("/proc/{pid}/ns/{name}"))
-                .and_then(|door| Ok(setns(door, kind)?));
+                .and_then(|namespace| Ok(setns(namespace, kind)?));
             joined.map_err(said("the instance's sandbox"))?;
         }
         Ok(())

@@ -12,14 +12,14 @@ use super::{Mount, own_all};
 
 /// The data directories of an application.
 #[derive(Debug)]
-pub(crate) struct Data<'a> {
+pub(crate) struct DataDirectories<'a> {
     /// Their parent directory.
     pub(crate) directory: PathBuf,
     /// Their names, from [`common::assignment::directory_name`].
     pub(crate) names: &'a [String],
 }
 
-impl Data<'_> {
+impl DataDirectories<'_> {
     /// Creates those that do not exist yet.
     pub(crate) fn make(&self, user: Option<u32>) -> io::Result<()> {
         for name in self.names {
@@ -69,9 +69,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn directories_stay_and_are_found_with_and_without_a_house() {
+    fn directories_stay_and_are_found_with_and_without_a_sandbox() {
         let place = tempfile::tempdir().unwrap();
-        let data = Data {
+        let data = DataDirectories {
             directory: place.path().join("5"),
             // The first one was deleted.
             names: &["uploads@1".to_owned()],

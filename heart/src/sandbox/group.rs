@@ -47,7 +47,7 @@ pub struct Group {
 
 /// What the processes of a group use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Counted {
+pub(crate) struct GroupUsage {
     /// Bytes.
     pub(crate) memory: u64,
     /// Microseconds since the group was created.
@@ -56,7 +56,7 @@ pub(crate) struct Counted {
 
 /// How often limits stopped the processes of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Refused {
+pub struct LimitEvents {
     /// Processes that were killed because the run exceeded its memory limit.
     #[serde(default)]
     pub memory: u64,
@@ -221,7 +221,7 @@ impl Group {
     }
 
     /// What the group's processes use; none if the group is gone.
-    pub(crate) fn counted(&self) -> Option<Counted> {
+    pub(crate) fn counted(&self) -> Option<GroupUsage> {
         let memory = self.place("memory")?;
         let version = version(&self.places);
         let cpu = match version {
@@ -232,14 +232,14 @@ impl Group {
             // In nanoseconds.
             _ => number(&self.place(ACCOUNTING)?.join("cpuacct.usage"))? / 1000,
         };
-        Some(Counted {
+        Some(GroupUsage {
             memory: used_memory(memory, version)?,
             cpu,
         })
     }
 
     /// How often limits stopped the group's processes since it was created.
-    pub(crate) fn refused(&self) -> Refused {
+    pub(crate) fn refused(&self) -> LimitEvents {
         let events = |controller, name, event| {
             let file = self.place(controller).map(|place| place.join(name));
             let text = file.and_then(|file| fs::read_to_string(file).ok());
@@ -249,7 +249,7 @@ impl Group {
             2 => "memory.events",
             _ => "memory.oom_control",
         };
-        Refused {
+        LimitEvents {
             memory: events("memory", memory, "oom_kill"),
             pids: events("pids", "pids.events", "max"),
         }

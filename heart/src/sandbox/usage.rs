@@ -13,7 +13,7 @@ use futures_util::TryFutureExt as _;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
-use super::group::Counted;
+use super::group::GroupUsage;
 use super::{Files, LAYER_FILES, Sandbox};
 use crate::directories::{Directories, WorkDirectory};
 use crate::execute::Executor;
@@ -37,7 +37,7 @@ pub(crate) type Usages = BTreeMap<InstanceId, Usage>;
 
 /// Measures what instances use.
 #[derive(Debug)]
-pub(crate) struct Watched {
+pub(crate) struct UsageMonitor {
     executor: Executor,
     snapshot: watch::Receiver<Snapshot>,
     usages: watch::Sender<Arc<Usages>>,
@@ -54,11 +54,11 @@ struct WatchedRun {
     /// None for a run without a sandbox.
     sandbox: Option<Sandbox>,
     directory: WorkDirectory,
-    counted: Option<(Counted, Instant)>,
+    counted: Option<(GroupUsage, Instant)>,
     usage: Usage,
 }
 
-impl Watched {
+impl UsageMonitor {
     /// Measures the instances of `snapshot`, and publishes the results.
     pub(crate) fn new(
         executor: Executor,

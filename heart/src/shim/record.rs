@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::process::ProcessIdentity;
-use crate::sandbox::Refused;
+use crate::sandbox::LimitEvents;
 
 const PROCESS: &str = "process.json";
 const EXIT: &str = "exit.json";
@@ -59,7 +59,7 @@ pub struct ExitRecord {
     pub cut_off: bool,
     /// How often limits stopped the processes.
     #[serde(default)]
-    pub refused: Refused,
+    pub refused: LimitEvents,
     /// Bytes of output that could not be written to disk; zero on a healthy disk.
     #[serde(default)]
     pub output_lost: u64,

@@ -24,7 +24,7 @@ use super::start_request::LaunchRequest;
 use super::streams::Streams;
 use super::tree;
 use crate::clock::wall_clock;
-use crate::sandbox::Refused;
+use crate::sandbox::LimitEvents;
 
 /// The pause after a failed write of output.
 const DISK_RETRY: Duration = Duration::from_secs(1);
@@ -131,7 +131,7 @@ struct Supervision<'a> {
     /// The keeper of the PID namespace, if there is a sandbox.
     keeper: Option<InitProcess>,
     /// How often limits stopped the processes in the sandbox.
-    refused: Refused,
+    refused: LimitEvents,
 }
 
 impl<'a> Supervision<'a> {
@@ -167,7 +167,7 @@ impl<'a> Supervision<'a> {
             lease,
             is_cut_off: false,
             keeper,
-            refused: Refused::default(),
+            refused: LimitEvents::default(),
         })
     }
 
@@ -390,7 +390,7 @@ fn exit_record(ending: Ending, stop_requested: bool, output_lost: u64) -> ExitRe
         at: wall_clock(),
         stop_requested,
         cut_off: false,
-        refused: Refused::default(),
+        refused: LimitEvents::default(),
         output_lost,
     }
 }

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use crate::ask::{Piece, Visitor};
+use crate::api_calls::{Piece, Visitor};
 use crate::live;
 use crate::output::Lines;
 use crate::tails::{Log, Reader};

@@ -15,7 +15,7 @@ use http::header::{
 use http::{Method, StatusCode};
 
 use crate::Console;
-use crate::ask::Refusal;
+use crate::api_calls::Refusal;
 use crate::session;
 
 const FETCH_SITE: &str = "sec-fetch-site";

@@ -8,11 +8,12 @@
 //! page is a file in `pages/` with its forms. The templates escape all text that comes from users, applications or
 //! nodes, and none of it is put into scripts or styles.
 
-mod ask;
+mod api_calls;
 mod assets;
 mod follow;
 mod graph;
 mod guard;
+mod labels;
 mod live;
 mod output;
 mod page;
@@ -22,7 +23,6 @@ mod rights;
 mod session;
 mod tails;
 mod tickets;
-mod words;
 
 use std::fmt;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tower_http::compression::CompressionLayer;
 
-pub use crate::ask::AsKnownHere;
+pub use crate::api_calls::LocalRead;
 pub use crate::problems::Problems;
 pub use crate::tails::Tails;
 pub use crate::tickets::Tickets;

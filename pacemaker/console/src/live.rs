@@ -14,7 +14,7 @@ use futures_util::{StreamExt as _, stream};
 use http::header::{ACCEPT, HeaderMap, HeaderName, HeaderValue};
 use tokio::time::{Instant, sleep_until};
 
-use crate::ask::{PageResult, Visitor};
+use crate::api_calls::{PageResult, Visitor};
 use crate::page::Page;
 
 /// Changes come in bursts, and no reader needs faster updates.

@@ -13,9 +13,9 @@ use http::{StatusCode, Uri};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde::de::DeserializeOwned;
 
-use crate::ask::{PageResult, Refusal, Visitor};
+use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::labels::capitalized;
 use crate::rights::Rights;
-use crate::words::capitalized;
 use crate::{Console, assets, live, session};
 
 /// A page: its parts from top to bottom.
@@ -167,8 +167,8 @@ where
     F: Future<Output = PageResult<Page>> + Send + 'static,
 {
     get(
-        move |visitor: Visitor, uri: Uri, headers: HeaderMap, asked: Asked<P, Q>| async move {
-            let Asked { names, query } = asked;
+        move |visitor: Visitor, uri: Uri, headers: HeaderMap, asked: PageParameters<P, Q>| async move {
+            let PageParameters { names, query } = asked;
             let again = move |visitor| show(visitor, names.clone(), query.clone());
             if live::is_asked(&headers) {
                 return live::answer(visitor, again);
@@ -187,12 +187,12 @@ where
 }
 
 /// The parameters in the path and the query of a request.
-pub(crate) struct Asked<P, Q> {
+pub(crate) struct PageParameters<P, Q> {
     names: P,
     query: Q,
 }
 
-impl<P, Q> FromRequestParts<Arc<Console>> for Asked<P, Q>
+impl<P, Q> FromRequestParts<Arc<Console>> for PageParameters<P, Q>
 where
     P: DeserializeOwned + Send,
     Q: DeserializeOwned,
@@ -220,7 +220,7 @@ where
 
 /// The response to a form.
 #[derive(Debug)]
-pub(crate) enum Next {
+pub(crate) enum FormResponse {
     /// Redirect to this path.
     Go(String),
     /// Show this page, which contains a secret and cannot be loaded again.
@@ -228,8 +228,8 @@ pub(crate) enum Next {
 }
 
 /// Redirects to a path.
-pub(crate) fn go(path: impl Into<String>) -> PageResult<Next> {
-    Ok(Next::Go(path.into()))
+pub(crate) fn go(path: impl Into<String>) -> PageResult<FormResponse> {
+    Ok(FormResponse::Go(path.into()))
 }
 
 /// Adds a confirmation to a form. The script asks for it in a dialog; without the script, a page does.
@@ -265,10 +265,13 @@ where
     P: DeserializeOwned + Send + 'static,
     B: DeserializeOwned + Send + 'static,
     D: Fn(Visitor, P, B) -> F + Clone + Send + Sync + 'static,
-    F: Future<Output = PageResult<Next>> + Send + 'static,
+    F: Future<Output = PageResult<FormResponse>> + Send + 'static,
 {
     post(
-        move |visitor: Visitor, headers: HeaderMap, asked: Asked<P, NoQuery>, request: Request| async move {
+        move |visitor: Visitor,
+              headers: HeaderMap,
+              asked: PageParameters<P, NoQuery>,
+              request: Request| async move {
             let back = back_of(&headers);
             let path = request.uri().path().to_owned();
             let fields = fields_of(request).await;
@@ -283,8 +286,8 @@ where
                 Err(refusal) => Err(refusal),
             };
             match done {
-                Ok(Next::Go(path)) => Redirect::to(&path).into_response(),
-                Ok(Next::Show(page)) => {
+                Ok(FormResponse::Go(path)) => Redirect::to(&path).into_response(),
+                Ok(FormResponse::Show(page)) => {
                     let who = visitor.rights().await.ok();
                     let page = page.shown_once();
                     Html(page.render(who.as_ref()).into_string()).into_response()

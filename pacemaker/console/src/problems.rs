@@ -8,7 +8,7 @@ use common::rights::UserRole;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::ask::Visitor;
+use crate::api_calls::Visitor;
 
 /// How long open pages reuse a result …
 const NEW: Duration = Duration::from_secs(20);

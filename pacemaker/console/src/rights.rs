@@ -6,7 +6,7 @@ use common::id::WorkspaceStub;
 use common::rights::UserRole;
 use common::workspace::Workspace;
 
-use crate::ask::{PageResult, Visitor};
+use crate::api_calls::{PageResult, Visitor};
 
 /// The roles of a user or token.
 #[derive(Debug)]

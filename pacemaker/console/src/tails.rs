@@ -10,7 +10,7 @@ use common::id::{InstanceId, JobId};
 use tokio::sync::broadcast;
 use tokio::time::{Instant, sleep_until};
 
-use crate::ask::{PageResult, Piece, Visitor};
+use crate::api_calls::{PageResult, Piece, Visitor};
 
 /// The minimum time between two reads that find nothing.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -14,7 +14,7 @@ use common::node::Role;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::records::instances::Seen;
+use crate::records::instances::ObservedState;
 
 /// One action that the planner proposes. It takes effect only through the log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -43,7 +43,7 @@ pub enum Action {
         /// The assignment that the heart had when it reported this.
         assignment: Generation,
         /// The reported state.
-        seen: Seen,
+        seen: ObservedState,
     },
     /// Forgets an instance that was removed from its heart's assignment, once the heart has deleted it.
     Forget {

@@ -18,7 +18,7 @@ mod ranking;
 mod task;
 
 pub(crate) use self::candidates::Candidates;
-pub(crate) use self::desire::{Wanted, has_no_process, is_worn};
+pub(crate) use self::desire::{DesiredInstance, has_no_process, is_worn};
 pub(crate) use self::explain::quoted;
 pub(crate) use self::observe::{bounded, plan_observations};
 pub(crate) use self::placement::{placement_deadlines, plan_placement};

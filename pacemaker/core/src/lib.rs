@@ -34,6 +34,7 @@ mod log_command;
 pub mod nodes;
 pub mod people;
 pub mod plan;
+mod plan_builder;
 pub mod records;
 pub mod releases;
 pub mod services;
@@ -41,7 +42,6 @@ pub mod sightings;
 pub mod state;
 mod text;
 mod transition;
-mod wishes;
 
 pub use crate::applications::check_spec;
 pub use crate::plan::{Planner, next_deadline, plan};

@@ -24,10 +24,10 @@ use crate::applications::{plan_retreat, plan_warm};
 use crate::instances::{Candidates, placement_deadlines, plan_observations, plan_placement};
 use crate::jobs::{plan_build, plan_runs, plan_step, switch_deadline};
 use crate::nodes::{Silences, silence_deadlines};
+use crate::plan_builder::{PlanBuilder, Reachability};
 use crate::records::applications::Application;
 use crate::sightings::Sightings;
 use crate::state::State;
-use crate::wishes::{Reach, Wishes};
 
 /// The actions that the leader proposes in this tick. They take effect only through the log, which checks them again.
 ///
@@ -100,47 +100,47 @@ impl Planner {
             self.candidates.notice(state, sightings, *node);
         }
         self.candidates.forget_plans(state, sightings);
-        let reach = Reach::of(state, sightings, !self.unreachable.is_empty());
+        let reach = Reachability::of(state, sightings, !self.unreachable.is_empty());
         self.notice_reach(state, &reach);
-        let mut wishes = Wishes::new(state, sightings, reach, now);
-        self.silences.plan(&mut wishes);
-        plan_observations(&mut wishes, &mut self.news);
-        if !wishes.busy_nodes.is_empty() {
+        let mut new_plan = PlanBuilder::new(state, sightings, reach, now);
+        self.silences.plan(&mut new_plan);
+        plan_observations(&mut new_plan, &mut self.news);
+        if !new_plan.busy_nodes.is_empty() {
             // The nodes that can run instances are about to change, so the decisions wait for that.
-            return wishes.actions;
+            return new_plan.actions;
         }
         self.due.extend(self.alarms.ring(now));
-        self.plan_applications(&mut wishes);
-        wishes.actions
+        self.plan_applications(&mut new_plan);
+        new_plan.actions
     }
 
-    fn plan_applications(&mut self, wishes: &mut Wishes<'_>) {
+    fn plan_applications(&mut self, new_plan: &mut PlanBuilder<'_>) {
         let mut after = None;
         while let Some(id) = self.next_due(after)
-            && !wishes.is_full()
+            && !new_plan.is_full()
         {
             after = Some(id);
-            let Some(application) = wishes.state.applications.get(&id) else {
+            let Some(application) = new_plan.state.applications.get(&id) else {
                 self.due.remove(&id);
                 continue;
             };
-            if wishes.busy_applications.contains(&id) {
+            if new_plan.busy_applications.contains(&id) {
                 continue;
             }
-            let step = plan_build(wishes, application)
-                .or_else(|| plan_runs(wishes, application))
-                .or_else(|| plan_step(wishes, application))
-                .or_else(|| plan_retreat(wishes, application))
-                .or_else(|| plan_warm(wishes, application));
+            let step = plan_build(new_plan, application)
+                .or_else(|| plan_runs(new_plan, application))
+                .or_else(|| plan_step(new_plan, application))
+                .or_else(|| plan_retreat(new_plan, application))
+                .or_else(|| plan_warm(new_plan, application));
             if let Some(action) = step {
-                wishes.wish(action);
+                new_plan.add(action);
                 continue;
             }
-            let before = wishes.actions.len();
-            let is_placed = plan_placement(wishes, application, &mut self.candidates);
+            let before = new_plan.actions.len();
+            let is_placed = plan_placement(new_plan, application, &mut self.candidates);
             let is_at_rest = is_placed && application.runs.is_empty();
-            if wishes.actions.len() == before {
-                self.put_off(wishes.state, application, is_at_rest, wishes.now);
+            if new_plan.actions.len() == before {
+                self.put_off(new_plan.state, application, is_at_rest, new_plan.now);
             }
         }
     }
@@ -199,7 +199,7 @@ impl Planner {
     }
 
     /// Marks the nodes of instances about which routers report something new.
-    fn notice_reach(&mut self, state: &State, reach: &Reach<'_>) {
+    fn notice_reach(&mut self, state: &State, reach: &Reachability<'_>) {
         self.unreachable.extend(reach.suspects());
         self.unreachable.retain(|id| {
             let Some(instance) = state.instances.get(id) else {

@@ -58,9 +58,9 @@ pub use self::archive_plans::ArchiveGoal;
 pub use self::archives::ArchiveEvent;
 pub use self::backups::{BackupTask, DueBackup};
 pub use self::cleanup::{CleanupKind, ServiceCleanup};
-pub use self::moves::Arrival;
+pub use self::moves::MoveProgress;
 pub use self::nightly::{NO_ROOM, NightlyUsage};
-pub use self::servers::{Source, Standing};
+pub use self::servers::{ServerState, Source};
 pub use self::test_restores::DueTest;
 pub use self::upgrades::UpgradeOutcome;
 

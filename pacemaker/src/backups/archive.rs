@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::BackupKeeper;
 use super::chain::{ServiceKey, head_at, note};
 use super::gzip::packed;
-use crate::duties::{Duty, Next};
+use crate::duties::{AttemptOutcome, Duty};
 use crate::services::WalReader;
 
 /// The time between two rounds: what is lost at most with the database's machine.
@@ -67,12 +67,12 @@ impl Duty for Archiver {
         services.map(|key| (key.clone(), task(key))).collect()
     }
 
-    async fn attempt(&self, task: &mut ArchivedService) -> Next {
+    async fn attempt(&self, task: &mut ArchivedService) -> AttemptOutcome {
         let (replica, key) = (&self.keeper.one_offs.replica, task.key.clone());
         let (began, now) = (Instant::now(), replica.now());
         let outcome = match replica.read(|state| state.archive_goal(key.0, &key.1, now)) {
-            None => return Next::Done,
-            Some(ArchiveGoal::Wait) => return Next::RetryAfter(WAIT_INTERVAL),
+            None => return AttemptOutcome::Done,
+            Some(ArchiveGoal::Wait) => return AttemptOutcome::RetryAfter(WAIT_INTERVAL),
             Some(ArchiveGoal::Release) => self.release(&key).await,
             Some(ArchiveGoal::Archive) => self.round(task).await,
         };
@@ -93,7 +93,7 @@ impl Duty for Archiver {
             let command = note(&key, ArchiveEvent::Status(failure));
             self.keeper.note(command).await;
         }
-        Next::RetryAfter(INTERVAL.saturating_sub(began.elapsed()))
+        AttemptOutcome::RetryAfter(INTERVAL.saturating_sub(began.elapsed()))
     }
 }
 

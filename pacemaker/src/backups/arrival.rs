@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use common::id::ApplicationId;
 use pacemaker_core::State;
-use pacemaker_core::services::Arrival;
+use pacemaker_core::services::MoveProgress;
 use tokio::time::Instant;
 
 use super::BackupKeeper;
@@ -21,9 +21,9 @@ impl BackupKeeper {
     pub(super) async fn arrive(&self, application: ApplicationId) -> io::Result<()> {
         let replica = &self.one_offs.replica;
         let arrival = |state: &State| match state.arrival(application) {
-            Arrival::Running => Some(Ok(())),
-            Arrival::Failed(why) => Some(Err(io::Error::other(why))),
-            Arrival::Starting => None,
+            MoveProgress::Running => Some(Ok(())),
+            MoveProgress::Failed(why) => Some(Err(io::Error::other(why))),
+            MoveProgress::Starting => None,
         };
         replica.wait_for(arrival).await?;
         let serves = replica.read(|state| state.applications().get(&application)?.serves.clone());

@@ -10,7 +10,7 @@ use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 
 use super::{Attempt, BackupKeeper};
 use crate::services::Content;
-use crate::task::{Doing, LOST, Said, keep_last};
+use crate::task::{LOST, RunningTask, TaskEvent, keep_last};
 use pacemaker_core::records::backups::Backup;
 
 impl BackupKeeper {
@@ -20,7 +20,7 @@ impl BackupKeeper {
         (due, tried): Attempt<'_>,
         task: &[&str],
         input: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
-    ) -> io::Result<Doing> {
+    ) -> io::Result<RunningTask> {
         let (task, flags) = task.split_at(1);
         let words = [&["service", "client"], task, &[due.service.as_str()], flags].concat();
         let words = words.into_iter().map(str::to_owned);
@@ -69,13 +69,13 @@ impl BackupKeeper {
 }
 
 /// What a client writes; ends with an error if the client fails.
-pub(super) fn output(doing: Doing) -> Content {
+pub(super) fn output(doing: RunningTask) -> Content {
     let bytes = stream::try_unfold((doing, Vec::new()), |(mut doing, mut words)| async move {
         loop {
             match doing.next().await {
-                Said::Output(bytes) => return Ok(Some((Bytes::from(bytes), (doing, words)))),
-                Said::Errors(bytes) => keep_last(&mut words, &bytes),
-                Said::End(end) => return result(&end, &words).map(|()| None),
+                TaskEvent::Output(bytes) => return Ok(Some((Bytes::from(bytes), (doing, words)))),
+                TaskEvent::Errors(bytes) => keep_last(&mut words, &bytes),
+                TaskEvent::End(end) => return result(&end, &words).map(|()| None),
             }
         }
     });

@@ -19,7 +19,7 @@ use pacemaker_core::records::backups::Backup;
 
 use super::client::output;
 use super::{BackupKeeper, PAUSE, TRIES};
-use crate::duties::{Duty, Next};
+use crate::duties::{AttemptOutcome, Duty};
 use crate::task::DelegatedTask;
 
 /// The duty to carry out recoveries.
@@ -39,21 +39,21 @@ impl Duty for Recoveries {
         pending.map(|order| (key(&order), (order, 0))).collect()
     }
 
-    async fn attempt(&self, (order, failures): &mut Self::Task) -> Next {
+    async fn attempt(&self, (order, failures): &mut Self::Task) -> AttemptOutcome {
         let outcome = self.recover(order, *failures).await;
         *failures += 1;
         if let Err(error) = &outcome
             && *failures < TRIES
         {
             tracing::info!(application = %order.application, service = %order.service, %error, "could not recover a database: trying again");
-            return Next::RetryAfter(PAUSE);
+            return AttemptOutcome::RetryAfter(PAUSE);
         }
         let command = Command::NoteRecovery(NoteRecovery {
             order: order.clone(),
             outcome: outcome.map(Box::new).map_err(|error| error.to_string()),
         });
         self.0.note(command).await;
-        Next::Done
+        AttemptOutcome::Done
     }
 }
 

@@ -20,15 +20,15 @@ use pacemaker_core::State;
 use pacemaker_core::services::DueBackup;
 
 use super::gzip::packed;
-use super::{Attempt, BackupKeeper, Stored};
-use crate::services::{DataBeside, Swap, Taking, Transfer};
+use super::{Attempt, BackupKeeper, StoredObject};
+use crate::services::{DataBeside, ImportTarget, Swap, Transfer};
 use pacemaker_core::records::backups::{Backup, BackupLocation};
 
 const MEGABYTE: u64 = 1 << 20;
 
 /// The resource that a restore needs on a machine.
 #[derive(Clone, Copy)]
-pub(super) enum Room {
+pub(super) enum RestoreResource {
     Disk,
     /// Twice the size: a server also logs what it loads, and no user watches a test.
     DiskForTest,
@@ -37,7 +37,10 @@ pub(super) enum Room {
 
 impl BackupKeeper {
     /// Makes a backup or an import live. Returns where the replaced data is kept, if there was any.
-    pub(super) async fn restore(&self, (due, tried): Attempt<'_>) -> io::Result<Option<Stored>> {
+    pub(super) async fn restore(
+        &self,
+        (due, tried): Attempt<'_>,
+    ) -> io::Result<Option<StoredObject>> {
         let (mut keep, backup) = (due.order.order, due.order.restore.as_ref());
         let transfer = Transfer::of(due.application, &due.service, &self.one_offs.means())?;
         let keeps_replaced = self.one_offs.replica.read(State::protocol) >= ProtocolVersion::THIRD;
@@ -101,23 +104,26 @@ impl BackupKeeper {
     ) -> io::Result<()> {
         let number = attempt.0.order.order;
         if !transfer.has_client() {
-            self.check_room(&attempt, backup, Room::Memory).await?;
+            self.check_room(&attempt, backup, RestoreResource::Memory)
+                .await?;
             let bytes = self.read(backup).await?;
             let taking = match backup.occasion {
-                Some(BackupOccasion::Upload) => Taking::Uploaded(number),
-                _ => Taking::Loaded(number),
+                Some(BackupOccasion::Upload) => ImportTarget::Uploaded(number),
+                _ => ImportTarget::Loaded(number),
             };
             return transfer.import(bytes, taking).await;
         }
         if transfer.is_directory() {
-            self.check_room(&attempt, backup, Room::Disk).await?;
+            self.check_room(&attempt, backup, RestoreResource::Disk)
+                .await?;
             let words = ["load", "--keep", &number.to_string()];
             return self.feed(attempt, &words, backup).await.map(|_| ());
         }
         let Some(database) = transfer.prepare(number).await? else {
             return Ok(());
         };
-        self.check_room(&attempt, backup, Room::Disk).await?;
+        self.check_room(&attempt, backup, RestoreResource::Disk)
+            .await?;
         let words = ["restore", "--database", &database];
         self.feed(attempt, &words, backup).await.map(|_| ())
     }
@@ -128,7 +134,7 @@ impl BackupKeeper {
         &self,
         attempt: Attempt<'_>,
         backup: &Backup,
-    ) -> io::Result<Option<Stored>> {
+    ) -> io::Result<Option<StoredObject>> {
         let keep = attempt.0.order.order;
         let number = keep.to_string();
         let said = match backup.place {
@@ -137,7 +143,8 @@ impl BackupKeeper {
                 self.talk(attempt, &words, stream::empty().boxed()).await?
             }
             BackupLocation::Pacemakers | BackupLocation::Bucket { .. } => {
-                self.check_room(&attempt, backup, Room::Disk).await?;
+                self.check_room(&attempt, backup, RestoreResource::Disk)
+                    .await?;
                 self.feed(attempt, &["restore", "--keep", &number], backup)
                     .await?
             }
@@ -152,7 +159,7 @@ impl BackupKeeper {
         &self,
         (due, tried): &Attempt<'_>,
         backup: &Backup,
-        room: Room,
+        room: RestoreResource,
     ) -> io::Result<()> {
         if !tried.is_empty() {
             return Ok(());
@@ -161,13 +168,15 @@ impl BackupKeeper {
             return Ok(());
         };
         let (free, what) = match room {
-            Room::Disk | Room::DiskForTest => (load.disk_available, "disk space"),
-            Room::Memory => (load.memory_available, "memory"),
+            RestoreResource::Disk | RestoreResource::DiskForTest => {
+                (load.disk_available, "disk space")
+            }
+            RestoreResource::Memory => (load.memory_available, "memory"),
         };
         let size = backup.restored_size.unwrap_or(backup.content.size);
         let needed = match room {
-            Room::DiskForTest => size.saturating_mul(2),
-            Room::Disk | Room::Memory => size,
+            RestoreResource::DiskForTest => size.saturating_mul(2),
+            RestoreResource::Disk | RestoreResource::Memory => size,
         };
         if free >= needed.saturating_add(DISK_KEPT_BYTES) {
             return Ok(());
@@ -216,9 +225,9 @@ impl BackupKeeper {
 }
 
 /// The replaced data that an order has kept next to the live data.
-fn beside(size: u64, order: u64, is_part: bool) -> Stored {
+fn beside(size: u64, order: u64, is_part: bool) -> StoredObject {
     let digest = Digest::of(b"");
-    Stored {
+    StoredObject {
         content: PackageReference { digest, size },
         place: BackupLocation::Beside { order, is_part },
         restored_size: None,

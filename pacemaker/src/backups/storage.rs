@@ -15,7 +15,7 @@ use pacemaker_core::services::{DueBackup, NO_ROOM, NightlyUsage};
 
 use super::bucket::{LONGEST, Store};
 use super::gzip::{Trailer, packed_once};
-use super::{BackupKeeper, Stored};
+use super::{BackupKeeper, StoredObject};
 use crate::blobs::{Packages, ReceiveError};
 use crate::one_off::OneOffs;
 use crate::random::random_key;
@@ -23,9 +23,9 @@ use crate::services::Content;
 
 impl BackupKeeper {
     /// Stores a backup in the cluster's bucket, or on the pacemakers.
-    pub(super) async fn store(&self, due: &DueBackup, bytes: Content) -> io::Result<Stored> {
+    pub(super) async fn store(&self, due: &DueBackup, bytes: Content) -> io::Result<StoredObject> {
         let (bytes, trailer) = Trailer::of(bytes);
-        let stored = |content: PackageReference, place| Stored {
+        let stored = |content: PackageReference, place| StoredObject {
             restored_size: Some(trailer.unpacked_size(content.size)),
             content,
             place,
@@ -63,7 +63,7 @@ impl BackupKeeper {
     }
 
     /// Reads a whole object to learn its size and digest, because it will become a backup.
-    pub(super) async fn adopt(&self, place: &BackupLocation) -> io::Result<Stored> {
+    pub(super) async fn adopt(&self, place: &BackupLocation) -> io::Result<StoredObject> {
         let BackupLocation::Bucket { number, key } = place else {
             return Err(io::Error::other("it is not in a bucket"));
         };
@@ -75,7 +75,7 @@ impl BackupKeeper {
             size += piece.len() as u64;
         }
         let digest = hasher.finish();
-        Ok(Stored {
+        Ok(StoredObject {
             restored_size: Some(trailer.unpacked_size(size)),
             content: PackageReference { digest, size },
             place: place.clone(),

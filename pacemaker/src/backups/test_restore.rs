@@ -17,8 +17,8 @@ use pacemaker_core::services::{DueBackup, DueTest};
 use tokio::time::Instant;
 
 use super::BackupKeeper;
-use super::restore::Room;
-use crate::duties::{Duty, Next};
+use super::restore::RestoreResource;
+use crate::duties::{AttemptOutcome, Duty};
 use crate::services::{DataBeside, Transfer};
 
 /// The number under which tests load their data. It is always the same, so that a test deletes what an interrupted one
@@ -44,7 +44,7 @@ impl Duty for TestRestores {
         vec![((), Failures::new())]
     }
 
-    async fn attempt(&self, failures: &mut Failures) -> Next {
+    async fn attempt(&self, failures: &mut Failures) -> AttemptOutcome {
         let replica = &self.0.one_offs.replica;
         let now = replica.now();
         let earlier = std::mem::take(failures);
@@ -69,7 +69,7 @@ impl Duty for TestRestores {
             };
             self.0.note(Command::NoteTestRestore(note)).await;
         }
-        Next::RetryAfter(LOOK_PAUSE)
+        AttemptOutcome::RetryAfter(LOOK_PAUSE)
     }
 }
 
@@ -147,8 +147,8 @@ impl BackupKeeper {
         match test.depth {
             TestDepth::Schema => words.push("--schema"),
             TestDepth::Full => {
-                self.check_room(&attempt, &test.backup, Room::DiskForTest)
-                    .await?
+                self.check_room(&attempt, &test.backup, RestoreResource::DiskForTest)
+                    .await?;
             }
         }
         let database = transfer.prepare(NUMBER).await?;

@@ -10,12 +10,12 @@ use common::id::ApplicationId;
 use futures_util::stream;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, NoteOldDataDeleted, NoteUpgrade};
-use pacemaker_core::records::services::Serves;
+use pacemaker_core::records::services::ServiceReference;
 use pacemaker_core::records::upgrades::{MajorVersions, Upgrade, UpgradeStep};
 use pacemaker_core::services::UpgradeOutcome;
 
 use super::{BackupKeeper, PAUSE, TRIES};
-use crate::duties::{Duty, Next};
+use crate::duties::{AttemptOutcome, Duty};
 use crate::services;
 
 /// The exit code of a task that has failed, as opposed to one that was killed.
@@ -31,7 +31,7 @@ pub(crate) struct Upgrades(pub(crate) BackupKeeper);
 #[derive(Debug)]
 pub(crate) struct PendingStep {
     server: ApplicationId,
-    serves: Serves,
+    serves: ServiceReference,
     upgrade: Upgrade,
     tries: u32,
 }
@@ -54,7 +54,7 @@ impl Duty for Upgrades {
         steps.collect()
     }
 
-    async fn attempt(&self, pending: &mut PendingStep) -> Next {
+    async fn attempt(&self, pending: &mut PendingStep) -> AttemptOutcome {
         pending.tries += 1;
         let (server, upgrade) = (pending.server, &pending.upgrade);
         let is_gone = |state: &State| {
@@ -73,7 +73,7 @@ impl Duty for Upgrades {
             // Another attempt at a task that has failed would only keep the server stopped for longer.
             Err(error) if pending.tries < TRIES && error.kind() != io::ErrorKind::InvalidData => {
                 tracing::info!(%server, %error, "could not carry out a step of an upgrade: trying again");
-                return Next::RetryAfter(PAUSE);
+                return AttemptOutcome::RetryAfter(PAUSE);
             }
             Err(error) => UpgradeOutcome::Failed(error.to_string()),
         };
@@ -84,7 +84,7 @@ impl Duty for Upgrades {
             outcome,
         };
         self.0.note(Command::NoteUpgrade(note)).await;
-        Next::Done
+        AttemptOutcome::Done
     }
 }
 
@@ -101,18 +101,18 @@ impl Duty for OldDataDeletions {
         expired.into_iter().map(|old| (old, old)).collect()
     }
 
-    async fn attempt(&self, old: &mut NoteOldDataDeleted) -> Next {
+    async fn attempt(&self, old: &mut NoteOldDataDeleted) -> AttemptOutcome {
         let (server, replica) = (old.server, &self.0.one_offs.replica);
         let now = replica.now();
         if !replica.read(|state| state.expired_old_data(now).contains(old)) {
-            return Next::Done;
+            return AttemptOutcome::Done;
         }
         if let Err(error) = self.0.server_task(server, "delete", &[old.number]).await {
             tracing::info!(%server, %error, "could not delete the data that an upgrade replaced: trying again in a minute");
-            return Next::RetryAfter(DELETION_PAUSE);
+            return AttemptOutcome::RetryAfter(DELETION_PAUSE);
         }
         self.0.note(Command::NoteOldDataDeleted(*old)).await;
-        Next::Done
+        AttemptOutcome::Done
     }
 }
 

@@ -13,7 +13,7 @@ use pacemaker_core::command::{
 use pacemaker_core::services::{BackupTask, CleanupKind, DueBackup};
 
 use super::BackupKeeper;
-use crate::duties::{Duty, Next};
+use crate::duties::{AttemptOutcome, Duty};
 use crate::services::{DataBeside, Transfer};
 
 /// The time between two checks of the backup plans.
@@ -28,7 +28,7 @@ const DISCARD_PAUSE: Duration = Duration::from_secs(60);
 
 /// The duty to order backups by plan, and to delete expired ones with their objects.
 #[derive(Clone, Debug)]
-pub(crate) struct Upkeep(pub(crate) BackupKeeper);
+pub(crate) struct BackupSchedule(pub(crate) BackupKeeper);
 
 /// What is done again and again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,7 +37,7 @@ pub(crate) enum Round {
     Objects,
 }
 
-impl Duty for Upkeep {
+impl Duty for BackupSchedule {
     type Key = Round;
     type Task = Round;
 
@@ -47,15 +47,15 @@ impl Duty for Upkeep {
             .into()
     }
 
-    async fn attempt(&self, round: &mut Round) -> Next {
+    async fn attempt(&self, round: &mut Round) -> AttemptOutcome {
         match round {
             Round::Plans => {
                 self.0.order_planned().await;
-                Next::RetryAfter(PLANS_INTERVAL)
+                AttemptOutcome::RetryAfter(PLANS_INTERVAL)
             }
             Round::Objects => {
                 self.0.clone().sweep().await;
-                Next::RetryAfter(SWEEP_INTERVAL)
+                AttemptOutcome::RetryAfter(SWEEP_INTERVAL)
             }
         }
     }
@@ -76,11 +76,11 @@ impl Duty for Discards {
         discarded.map(|due| (key(&due), due)).collect()
     }
 
-    async fn attempt(&self, due: &mut DueBackup) -> Next {
+    async fn attempt(&self, due: &mut DueBackup) -> AttemptOutcome {
         let (application, service) = (due.application, &due.service);
         if let Err(error) = self.0.delete_replaced(due).await {
             tracing::info!(%application, %service, %error, "could not delete replaced data: trying again in a minute");
-            return Next::RetryAfter(DISCARD_PAUSE);
+            return AttemptOutcome::RetryAfter(DISCARD_PAUSE);
         }
         let command = Command::RecordCleanup(RecordCleanup {
             application,
@@ -88,7 +88,7 @@ impl Duty for Discards {
             task: CleanupKind::Discard(due.order.order),
         });
         self.0.note(command).await;
-        Next::Done
+        AttemptOutcome::Done
     }
 }
 

@@ -11,14 +11,14 @@ pub(super) const GRACE: Duration = Duration::from_secs(60 * 60);
 
 /// A file as listed in its directory.
 #[derive(Debug)]
-pub(super) struct Listed {
+pub(super) struct ListedFile {
     pub(super) path: PathBuf,
     pub(super) name: String,
     pub(super) bytes: u64,
     pub(super) modified: SystemTime,
 }
 
-impl Listed {
+impl ListedFile {
     /// True if the file has not been written or requested for this long.
     pub(super) fn is_older_than(&self, age: Duration) -> bool {
         is_older_than(self.modified, age)
@@ -39,14 +39,14 @@ pub(super) fn make(directory: &Path) -> io::Result<()> {
 }
 
 /// The files of a directory. Blocks.
-pub(super) fn list(directory: &Path) -> io::Result<Vec<Listed>> {
+pub(super) fn list(directory: &Path) -> io::Result<Vec<ListedFile>> {
     let mut files = Vec::new();
     for item in fs::read_dir(directory)? {
         let item = item?;
         let Some(metadata) = present(item.metadata())?.filter(fs::Metadata::is_file) else {
             continue;
         };
-        files.push(Listed {
+        files.push(ListedFile {
             path: item.path(),
             name: item.file_name().to_string_lossy().into_owned(),
             bytes: metadata.len(),

@@ -26,7 +26,7 @@ use tokio::net::TcpListener;
 
 use super::packages::KIND;
 use super::whole::Store;
-use super::{ReceiveError, Received};
+use super::{ReceiveError, UploadProgress};
 use crate::peers::{Group, Pacemakers, REPLICA_PACKAGE};
 
 /// How a peer answers.
@@ -116,9 +116,9 @@ async fn take(
     }
     let pieces = stream::iter([Ok::<_, Infallible>(body)]);
     match serving.store.receive(&digest, offset, total, pieces).await {
-        Ok(Received::Whole) => StatusCode::CREATED.into_response(),
-        Ok(Received::Already) => StatusCode::OK.into_response(),
-        Ok(Received::Part(_)) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+        Ok(UploadProgress::Whole) => StatusCode::CREATED.into_response(),
+        Ok(UploadProgress::Already) => StatusCode::OK.into_response(),
+        Ok(UploadProgress::Part(_)) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
         Err(ReceiveError::Mismatch { .. }) => StatusCode::UNPROCESSABLE_ENTITY.into_response(),
         Err(error) => panic!("{error}"),
     }

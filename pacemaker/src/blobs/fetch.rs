@@ -24,7 +24,7 @@ use reqwest::Response;
 use tokio::time::Instant;
 
 use super::disk::blocking;
-use super::whole::{ReceiveError, Received, Store};
+use super::whole::{ReceiveError, Store, UploadProgress};
 use crate::peers::{ANSWER_TIMEOUT, Pacemakers, Peer};
 use crate::replica::Replica;
 
@@ -236,10 +236,10 @@ impl Fetches {
             let offset = offset.map_err(ReceiveError::from)?;
             let bytes = self.open(peer, digest, offset).await?.bytes_stream();
             match self.store.receive(digest, offset, file.size, bytes).await {
-                Ok(Received::Whole | Received::Already) => return Ok(()),
+                Ok(UploadProgress::Whole | UploadProgress::Already) => return Ok(()),
                 // Another transfer was faster.
                 Err(ReceiveError::Offset(_)) => {}
-                Ok(Received::Part(_)) | Err(ReceiveError::BrokenOff { .. }) => {
+                Ok(UploadProgress::Part(_)) | Err(ReceiveError::BrokenOff { .. }) => {
                     return Err(FetchError::Unreachable);
                 }
                 Err(error @ (ReceiveError::Mismatch { .. } | ReceiveError::TooLong(_))) => {

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::disk::{self, GRACE};
-use super::room;
+use super::disk_space;
 
 const SUFFIX: &str = ".log";
 
@@ -205,7 +205,7 @@ impl Store {
     fn write(&self, number: u64, offset: u64, piece: &[u8]) -> Result<u64, AppendError> {
         let bytes = piece.len() as u64;
         let taken = self.taken.load(Ordering::Relaxed).saturating_add(bytes);
-        if taken > self.kind.room || room::check(&self.directory, "log", bytes).is_err() {
+        if taken > self.kind.room || disk_space::check(&self.directory, "log", bytes).is_err() {
             return Err(AppendError::Full);
         }
         let mut file = OpenOptions::new()

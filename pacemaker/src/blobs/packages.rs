@@ -24,7 +24,7 @@ use tokio::time::Instant;
 
 use super::fetch::Fetches;
 use super::push::Pushes;
-use super::whole::{Named, Store, StoredFiles};
+use super::whole::{ReferencedFile, Store, StoredFiles};
 use crate::metrics::Metrics;
 use crate::peers::{Pacemakers, REPLICA_PACKAGES};
 use crate::raft::Proposer;
@@ -40,9 +40,9 @@ pub(super) static KIND: StoredFiles = StoredFiles {
     named,
 };
 
-fn named(state: &State) -> Box<dyn Iterator<Item = Named<'_>> + '_> {
+fn named(state: &State) -> Box<dyn Iterator<Item = ReferencedFile<'_>> + '_> {
     let packages = state.packages().iter();
-    Box::new(packages.map(|(digest, record)| Named {
+    Box::new(packages.map(|(digest, record)| ReferencedFile {
         digest,
         size: record.size,
         since: record.committed,

@@ -29,7 +29,7 @@ use pacemaker_core::State;
 use parking_lot::{Mutex, RwLock};
 
 use super::disk::{self, GRACE, blocking};
-use super::room;
+use super::disk_space;
 use super::whole::upload::Upload;
 
 /// How long an interrupted upload is kept if it is not continued.
@@ -51,12 +51,12 @@ pub(super) struct StoredFiles {
     /// The path of a peer's copies, each of which is below it, under its digest.
     pub(super) replicas: &'static str,
     /// The files that the state names; the others are deleted.
-    pub(super) named: fn(&State) -> Box<dyn Iterator<Item = Named<'_>> + '_>,
+    pub(super) named: fn(&State) -> Box<dyn Iterator<Item = ReferencedFile<'_>> + '_>,
 }
 
 /// A file that the state names.
 #[derive(Debug)]
-pub(super) struct Named<'a> {
+pub(super) struct ReferencedFile<'a> {
     pub(super) digest: &'a Digest,
     pub(super) size: u64,
     pub(super) since: Timestamp,
@@ -126,7 +126,7 @@ impl From<&Digest> for Incoming {
 
 /// The result of a part of an upload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Received {
+pub(crate) enum UploadProgress {
     /// The file is complete and durable.
     Whole,
     /// The file was already complete, and nothing was read.
@@ -158,7 +158,7 @@ pub(crate) enum ReceiveError {
     },
     /// The disk has too little room, and the upload was deleted.
     #[error(transparent)]
-    NoRoom(#[from] room::Shortage),
+    NoRoom(#[from] disk_space::Shortage),
     /// The disk is full, and the upload was deleted.
     #[error("the pacemaker's disk is full")]
     Full,
@@ -276,13 +276,13 @@ impl Store {
         offset: u64,
         total: u64,
         mut body: impl Stream<Item = Result<Bytes, E>> + Unpin,
-    ) -> Result<Received, ReceiveError> {
+    ) -> Result<UploadProgress, ReceiveError> {
         let file = file.into();
         let turn = self.keep(&file.parts).0.lock_owned().await;
         if file.is_shared() && self.size(&file.digest).await?.is_some() {
             // The file may have been copied there by hand.
             self.inner.held.write().insert(file.digest);
-            return Ok(Received::Already);
+            return Ok(UploadProgress::Already);
         }
         let store = self.clone();
         let begin = move || Upload::begin(store, file, offset, total, turn);
@@ -299,11 +299,11 @@ impl Store {
         let length = upload.length();
         if length >= total {
             blocking(move || upload.publish()).await?;
-            Ok(Received::Whole)
+            Ok(UploadProgress::Whole)
         } else if is_broken {
             Err(ReceiveError::BrokenOff { length })
         } else {
-            Ok(Received::Part(length))
+            Ok(UploadProgress::Part(length))
         }
     }
 

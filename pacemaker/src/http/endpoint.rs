@@ -10,7 +10,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodFilter, MethodRouter, on};
 use common::api::{self, Access, AnyJson, Content, Endpoint, Form, Method, Octets, Text, Watch};
 use http::{HeaderMap, StatusCode};
-use pacemaker_console::AsKnownHere;
+use pacemaker_console::LocalRead;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -258,7 +258,7 @@ where
     };
     let sender = parts.extensions.get().copied().unwrap_or_default();
     let headers = parts.headers.clone();
-    let is_known_here = parts.extensions.get::<AsKnownHere>().is_some();
+    let is_known_here = parts.extensions.get::<LocalRead>().is_some();
     Ok(Call {
         path,
         query,

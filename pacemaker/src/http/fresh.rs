@@ -9,7 +9,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use common::api::STALE;
 use http::{HeaderValue, Method};
-use pacemaker_console::AsKnownHere;
+use pacemaker_console::LocalRead;
 
 use crate::http::Api;
 
@@ -33,7 +33,7 @@ pub(super) async fn pass(
 ) -> Response {
     // A watching client says what it has, and never gets anything older.
     let has_some = request.uri().query().is_some_and(says_what_it_has);
-    let is_open_page = request.extensions().get::<AsKnownHere>().is_some();
+    let is_open_page = request.extensions().get::<LocalRead>().is_some();
     if request.method() != Method::GET || is_open_page || fresh.is_watch && has_some {
         return next.run(request).await;
     }

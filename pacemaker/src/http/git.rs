@@ -26,7 +26,7 @@ use crate::http::deployments::may_deploy;
 use crate::http::endpoint::{Route, raw};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Path, Query};
-use crate::task::{DelegatedTask, Doing, Said};
+use crate::task::{DelegatedTask, RunningTask, TaskEvent};
 
 /// Git expects the name of the service before the list of references.
 const GREETING: &[u8] = b"001f# service=git-receive-pack\n0000";
@@ -112,17 +112,17 @@ fn task(
 }
 
 /// The first bytes of the output. Until they arrive, a failure can still be reported as one.
-async fn begin(doing: &mut Doing) -> ApiResult<Bytes> {
+async fn begin(doing: &mut RunningTask) -> ApiResult<Bytes> {
     let mut errors = Vec::new();
     loop {
         match doing.next().await {
-            Said::Output(bytes) => return Ok(bytes.into()),
-            Said::Errors(bytes) => {
+            TaskEvent::Output(bytes) => return Ok(bytes.into()),
+            TaskEvent::Errors(bytes) => {
                 errors.extend_from_slice(&bytes);
                 errors.truncate(ERRORS_MAX_BYTES);
             }
-            Said::End(RunEnd { code: Some(0), .. }) => return Ok(Bytes::new()),
-            Said::End(RunEnd { message, .. }) => {
+            TaskEvent::End(RunEnd { code: Some(0), .. }) => return Ok(Bytes::new()),
+            TaskEvent::End(RunEnd { message, .. }) => {
                 let errors = String::from_utf8_lossy(&errors);
                 let why = message.unwrap_or_else(|| errors.trim().to_owned());
                 let title = "Could not receive the push.";
@@ -134,16 +134,16 @@ async fn begin(doing: &mut Doing) -> ApiResult<Bytes> {
 }
 
 /// The rest of the output, until the task ends.
-fn rest(doing: Doing) -> impl Stream<Item = Bytes> + Send {
+fn rest(doing: RunningTask) -> impl Stream<Item = Bytes> + Send {
     stream::unfold(doing, |mut doing| async move {
         loop {
             match doing.next().await {
-                Said::Output(bytes) => return Some((bytes.into(), doing)),
-                Said::Errors(bytes) => {
+                TaskEvent::Output(bytes) => return Some((bytes.into(), doing)),
+                TaskEvent::Errors(bytes) => {
                     let said = String::from_utf8_lossy(&bytes);
                     tracing::debug!(%said, "a push wrote to its error output");
                 }
-                Said::End(_) => return None,
+                TaskEvent::End(_) => return None,
             }
         }
     })

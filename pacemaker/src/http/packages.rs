@@ -26,7 +26,7 @@ use pacemaker_core::applications::no_package;
 use pacemaker_core::command::{Command, CommitPackage};
 use pacemaker_core::limits::PACKAGE_GRACE;
 
-use crate::blobs::{Incoming, Received};
+use crate::blobs::{Incoming, UploadProgress};
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::{Route, raw, typed};
@@ -136,7 +136,7 @@ async fn upload(
     let file = incoming(&api, &caller, &digest).await;
     let uploader = caller.author().filter(|_| !file.is_shared());
     let received = take(&api, file, request).await?;
-    if let Received::Part(length) = received {
+    if let UploadProgress::Part(length) = received {
         return Ok(partial(length));
     }
     let was_committed = commit(&api, digest, received, uploader).await?;
@@ -190,14 +190,14 @@ pub(crate) async fn replica_upload(
 ) -> ApiResult<Response> {
     let kept = api.packages.store.keep(&digest);
     let received = take(&api, Incoming::from(&digest), request).await?;
-    if received == Received::Already {
+    if received == UploadProgress::Already {
         make_durable(&api, &digest).await?;
     }
     drop(kept);
     Ok(match received {
-        Received::Part(length) => partial(length),
-        Received::Whole => StatusCode::CREATED.into_response(),
-        Received::Already => StatusCode::OK.into_response(),
+        UploadProgress::Part(length) => partial(length),
+        UploadProgress::Whole => StatusCode::CREATED.into_response(),
+        UploadProgress::Already => StatusCode::OK.into_response(),
     })
 }
 
@@ -210,11 +210,11 @@ pub(crate) async fn replica_lacking(State(api): State<Arc<Api>>) -> axum::Json<V
 }
 
 /// Receives the body. If it is refused, the rest is read and dropped.
-async fn take(api: &Api, file: Incoming, request: Request) -> ApiResult<Received> {
+async fn take(api: &Api, file: Incoming, request: Request) -> ApiResult<UploadProgress> {
     let (parts, body) = request.into_parts();
     let mut body = body.into_data_stream();
     let answer = receive(api, file, &parts.headers, &mut body).await;
-    if !matches!(answer, Ok(Received::Whole | Received::Part(_))) {
+    if !matches!(answer, Ok(UploadProgress::Whole | UploadProgress::Part(_))) {
         drain(body).await;
     }
     answer
@@ -225,9 +225,9 @@ async fn receive<E>(
     file: Incoming,
     headers: &HeaderMap,
     body: &mut (impl Stream<Item = Result<Bytes, E>> + Unpin),
-) -> ApiResult<Received> {
+) -> ApiResult<UploadProgress> {
     if file.is_shared() && stored(api, file.digest()).await?.is_some() {
-        return Ok(Received::Already);
+        return Ok(UploadProgress::Already);
     }
     let offset = number(headers, UPLOAD_OFFSET)?;
     let total = number(headers, UPLOAD_LENGTH)?;
@@ -259,7 +259,7 @@ async fn receive<E>(
 async fn commit(
     api: &Api,
     digest: Digest,
-    received: Received,
+    received: UploadProgress,
     uploader: Option<Author>,
 ) -> ApiResult<bool> {
     let Some(size) = stored(api, &digest).await? else {
@@ -270,7 +270,7 @@ async fn commit(
         renew(api, &digest, size).await?;
         return Ok(true);
     }
-    if received == Received::Already {
+    if received == UploadProgress::Already {
         make_durable(api, &digest).await?;
     }
     let package = PackageReference { digest, size };

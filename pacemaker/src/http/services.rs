@@ -35,9 +35,9 @@ use crate::http::deployments::{job_started, may_deploy};
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Key, Path};
-use crate::services::{self, Taking, Transfer};
+use crate::services::{self, ImportTarget, Transfer};
 use pacemaker_core::records::people::Scope;
-use pacemaker_core::records::services::Serves;
+use pacemaker_core::records::services::ServiceReference;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
@@ -110,7 +110,7 @@ async fn restore(
         application,
         service,
         task: BackupTask::Restore(backup),
-        of: of.map(|origin| Serves {
+        of: of.map(|origin| ServiceReference {
             application: origin.application,
             service: origin.service,
         }),
@@ -201,7 +201,7 @@ async fn import(
     note(&api, &caller, (application, service.clone()), is_import).await?;
     let content = request.into_body().into_data_stream();
     let content = Box::pin(content.map_err(io::Error::other));
-    let imported = transfer.import(content, Taking::Live).await;
+    let imported = transfer.import(content, ImportTarget::Live).await;
     imported.map_err(|error| not_copied(&service, &error))
 }
 
@@ -344,7 +344,7 @@ async fn attach(
     if let Some(origin) = &call.body.of {
         may_use(&api, &call.caller, origin)?;
     }
-    let of = call.body.of.map(|origin| Serves {
+    let of = call.body.of.map(|origin| ServiceReference {
         application: origin.application,
         service: origin.service,
     });
@@ -372,7 +372,7 @@ async fn change_attached(
     api: &Api,
     key: Key,
     (application, name): (ApplicationId, ServiceName),
-    attached: Option<(ServiceSpec, Option<Serves>)>,
+    attached: Option<(ServiceSpec, Option<ServiceReference>)>,
 ) -> ApiResult<JobStarted> {
     let (service, of) = attached.map_or((None, None), |(service, of)| (Some(service), of));
     let command = Command::AttachService(AttachService {

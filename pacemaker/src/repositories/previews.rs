@@ -12,7 +12,7 @@ use pacemaker_core::command::{
 };
 
 use super::{Repositories, RetryReason};
-use crate::duties::{Duty, Next};
+use crate::duties::{AttemptOutcome, Duty};
 use pacemaker_core::records::people::Scope;
 
 /// A tag of these workspaces: the application that the pull request changes.
@@ -40,11 +40,11 @@ impl Duty for AbandonedPreviews {
         abandoned.map(|one| (one.stub.clone(), one.stub)).collect()
     }
 
-    async fn attempt(&self, stub: &mut WorkspaceStub) -> Next {
+    async fn attempt(&self, stub: &mut WorkspaceStub) -> AttemptOutcome {
         if let Err(error) = self.0.remove_workspace(stub).await {
             tracing::debug!(workspace = %stub, %error, "could not remove a preview yet: trying again");
         }
-        Next::Done
+        AttemptOutcome::Done
     }
 }
 

@@ -7,28 +7,32 @@ use host::Backoff;
 use pacemaker_core::command::{Command, RecordCleanup};
 use pacemaker_core::services::{CleanupKind, ServiceCleanup, Source};
 
-use super::providing::{Providing, in_time};
-use super::servers::Own;
-use super::{Means, existing, provider};
-use crate::duties::Next;
+use super::providing::{ServiceDuty, in_time};
+use super::servers::ManagedService;
+use super::{ProviderContext, existing, provider};
+use crate::duties::AttemptOutcome;
 
 /// The pauses between attempts, which become long, because this is not urgent.
 pub(super) const PAUSES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
-impl Providing {
+impl ServiceDuty {
     /// Carries out a cleanup, and records it.
-    pub(super) async fn clean_up(&self, cleanup: &ServiceCleanup, pauses: &mut Backoff) -> Next {
+    pub(super) async fn clean_up(
+        &self,
+        cleanup: &ServiceCleanup,
+        pauses: &mut Backoff,
+    ) -> AttemptOutcome {
         let is_wanted = self
             .means
             .replica
             .read(|state| state.wants_cleanup(cleanup));
         if !is_wanted {
-            return Next::Done;
+            return AttemptOutcome::Done;
         }
         let (application, service) = (&cleanup.name, &cleanup.service.name);
         if let Err(error) = self.clean_up_once(cleanup).await {
             tracing::info!(%application, %service, %error, "could not clean up a service: trying again");
-            return Next::RetryAfter(pauses.next_wait());
+            return AttemptOutcome::RetryAfter(pauses.next_wait());
         }
         let command = Command::RecordCleanup(RecordCleanup {
             application: cleanup.application,
@@ -37,20 +41,20 @@ impl Providing {
         });
         if let Err(error) = self.leading.propose(command).await {
             tracing::debug!(%error, "could not record a cleanup: trying again");
-            return Next::RetryAfter(pauses.next_wait());
+            return AttemptOutcome::RetryAfter(pauses.next_wait());
         }
-        Next::Done
+        AttemptOutcome::Done
     }
 
     async fn clean_up_once(&self, cleanup: &ServiceCleanup) -> io::Result<()> {
-        let Means {
+        let ProviderContext {
             replica, sealer, ..
         } = &self.means;
         let service = &cleanup.service;
         let source = replica.read(|state| state.source_of(cleanup.application, service));
         let is_removed = cleanup.task == CleanupKind::Remove;
         if is_removed && matches!(source, Source::Own(_)) {
-            let own = Own {
+            let own = ManagedService {
                 replica,
                 sealer,
                 owner: cleanup.application,

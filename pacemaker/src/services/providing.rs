@@ -20,10 +20,10 @@ use pacemaker_core::services::{CleanupKind, ServiceCleanup, ServiceGoal, Service
 use serde_json::{Map, Value};
 
 use super::cleanup::PAUSES;
-use super::servers::Own;
-use super::{Means, PATIENCE, ServiceRequest, provider};
+use super::servers::ManagedService;
+use super::{PATIENCE, ProviderContext, ServiceRequest, provider};
 use crate::blobs::{AppendError, JobLogs, ShareError};
-use crate::duties::{Duty, Next};
+use crate::duties::{AttemptOutcome, Duty};
 use crate::raft::{ProposeError, Proposer};
 use crate::sealing::Sealer;
 use pacemaker_core::records::applications::Application;
@@ -39,11 +39,11 @@ const OPEN: [&str; 9] = [
 
 /// The duty to provide services; clones share the logs.
 #[derive(Clone, Debug)]
-pub(crate) struct Providing {
-    pub(super) means: Means,
+pub(crate) struct ServiceDuty {
+    pub(super) means: ProviderContext,
     /// Users who wait for a job can read the reason here.
     logs: JobLogs,
-    pub(super) leading: Leading,
+    pub(super) leading: TermProposer,
     /// Changes of the state have been handled up to here.
     noticed: Generation,
 }
@@ -66,7 +66,7 @@ pub(crate) enum ServiceTask {
     Renewal(ApplicationId),
 }
 
-impl Duty for Providing {
+impl Duty for ServiceDuty {
     type Key = ServiceTaskKey;
     type Task = ServiceTask;
     /// Short, because deployments wait for services.
@@ -91,7 +91,7 @@ impl Duty for Providing {
         renewals.chain(cleanups).chain(jobs).collect()
     }
 
-    async fn attempt(&self, task: &mut ServiceTask) -> Next {
+    async fn attempt(&self, task: &mut ServiceTask) -> AttemptOutcome {
         match task {
             ServiceTask::Job(work, told) => self.finish(work, told).await,
             ServiceTask::Cleanup(cleanup, pauses) => self.clean_up(cleanup, pauses).await,
@@ -100,12 +100,12 @@ impl Duty for Providing {
     }
 }
 
-impl Providing {
-    pub(crate) fn new(proposer: &Proposer, means: Means, logs: &JobLogs) -> Self {
+impl ServiceDuty {
+    pub(crate) fn new(proposer: &Proposer, means: ProviderContext, logs: &JobLogs) -> Self {
         Self {
             means,
             logs: logs.clone(),
-            leading: Leading {
+            leading: TermProposer {
                 proposer: proposer.clone(),
                 term: 0,
             },
@@ -114,7 +114,7 @@ impl Providing {
     }
 
     /// Creates or deletes a job's services, and records it.
-    async fn finish(&self, work: &ServiceWork, told: &mut Option<String>) -> Next {
+    async fn finish(&self, work: &ServiceWork, told: &mut Option<String>) -> AttemptOutcome {
         let job = work.job;
         if told.is_none() && work.goal == ServiceGoal::Present {
             self.tell_left(work).await;
@@ -125,7 +125,7 @@ impl Providing {
         let made = tokio::select! {
             biased;
             // An aborted job's work must not undo what a later one has done.
-            () = self.means.replica.wait_for(has_ended) => return Next::Done,
+            () = self.means.replica.wait_for(has_ended) => return AttemptOutcome::Done,
             made = self.carry_out(work) => made,
         };
         let credentials = match made {
@@ -137,7 +137,7 @@ impl Providing {
                     self.tell(job, &format!("waiting: {words}\n")).await;
                     *told = words;
                 }
-                return Next::RetryAfter(RETRY_PAUSE);
+                return AttemptOutcome::RetryAfter(RETRY_PAUSE);
             }
         };
         for line in unknown_credentials(work, &credentials) {
@@ -151,10 +151,10 @@ impl Providing {
             }
             Err(error) => {
                 tracing::debug!(%job, %error, "could not record created services: trying again");
-                return Next::RetryAfter(RETRY_PAUSE);
+                return AttemptOutcome::RetryAfter(RETRY_PAUSE);
             }
         }
-        Next::Done
+        AttemptOutcome::Done
     }
 
     /// Reports which services a deployment no longer uses, because a name may have been mistyped.
@@ -201,7 +201,7 @@ impl Providing {
     }
 
     async fn carry_out(&self, work: &ServiceWork) -> io::Result<ServiceCredentials> {
-        let Means {
+        let ProviderContext {
             replica,
             sealer,
             programs,
@@ -211,7 +211,7 @@ impl Providing {
             let named = |error: io::Error| {
                 io::Error::new(error.kind(), format!("service `{}`: {error}", service.name))
             };
-            let own = Own {
+            let own = ManagedService {
                 replica,
                 sealer,
                 owner: work.application,
@@ -291,12 +291,12 @@ impl Providing {
 
 /// Proposes commands only while this pacemaker leads in this term.
 #[derive(Clone, Debug)]
-pub(super) struct Leading {
+pub(super) struct TermProposer {
     proposer: Proposer,
     term: u64,
 }
 
-impl Leading {
+impl TermProposer {
     pub(super) async fn propose(
         &self,
         command: Command,

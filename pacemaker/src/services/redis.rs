@@ -19,7 +19,7 @@ use tokio::task::spawn_blocking;
 use self::wire::Wire;
 use super::account::{Account, object};
 use super::beside::{DataBeside, Swap};
-use super::transfer::{Content, Taking, reading, writing};
+use super::transfer::{Content, ImportTarget, reading, writing};
 use super::{Checked, Made, Provider, ServiceRequest, greeted};
 
 pub(super) struct Redis;
@@ -130,20 +130,20 @@ impl Provider for Redis {
         &self,
         order: ServiceRequest,
         content: Content,
-        taking: Taking,
+        taking: ImportTarget,
     ) -> io::Result<()> {
         reading(content, move |input| {
             let (prefix, mut wire) = (prefix(&order)?, wire(&order)?);
             let mut input = BufReader::new(input);
-            if !order.is_own && !matches!(taking, Taking::Loaded(_)) {
+            if !order.is_own && !matches!(taking, ImportTarget::Loaded(_)) {
                 has_values_checked(&mut wire)?;
             }
             let imported = match taking {
-                Taking::Loaded(number) | Taking::Uploaded(number) => {
+                ImportTarget::Loaded(number) | ImportTarget::Uploaded(number) => {
                     let account = Account::of(&order)?;
                     beside::load(&mut wire, &account, number, &mut input)
                 }
-                Taking::Live => transfer::import(&mut wire, &prefix, &mut input),
+                ImportTarget::Live => transfer::import(&mut wire, &prefix, &mut input),
             };
             if imported.is_err() {
                 // If the input were not read to its end, the sender would not receive the error.

@@ -6,19 +6,19 @@ use common::id::ApplicationId;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RenewServices};
 
-use super::providing::Providing;
-use crate::duties::Next;
+use super::providing::ServiceDuty;
+use crate::duties::AttemptOutcome;
 
 /// The pause between two attempts. If a release fails, it is not repeated at once, because it may need a backup first.
 const PAUSE: Duration = Duration::from_secs(30);
 
-impl Providing {
+impl ServiceDuty {
     /// Makes a new release of an application that has outdated addresses of its servers.
-    pub(super) async fn renew(&self, application: ApplicationId) -> Next {
+    pub(super) async fn renew(&self, application: ApplicationId) -> AttemptOutcome {
         let replica = &self.means.replica;
         let is_misled = |state: &State| state.is_misled(application);
         if !replica.read(is_misled) {
-            return Next::Done;
+            return AttemptOutcome::Done;
         }
         let rotate = None;
         let command = Command::RenewServices(RenewServices {
@@ -43,9 +43,9 @@ impl Providing {
         };
         replica.wait_for(is_idle).await;
         if replica.read(is_misled) {
-            Next::RetryAfter(PAUSE)
+            AttemptOutcome::RetryAfter(PAUSE)
         } else {
-            Next::Done
+            AttemptOutcome::Done
         }
     }
 }

@@ -9,10 +9,10 @@ use common::id::{ApplicationId, PluginName};
 use common::manifest::service::Server;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, MakeServer, RemoveServer};
-use pacemaker_core::services::Standing;
+use pacemaker_core::services::ServerState;
 use tokio::time::Instant;
 
-use super::providing::Leading;
+use super::providing::TermProposer;
 use crate::replica::Replica;
 use crate::sealing::{OFFER, Sealer};
 use pacemaker_core::records::services::Offer;
@@ -23,7 +23,7 @@ const PASSWORD: &str = "SERVER_PASSWORD";
 const PAUSE: Duration = Duration::from_secs(20);
 
 /// A service that has a server of its own.
-pub(super) struct Own<'a> {
+pub(super) struct ManagedService<'a> {
     pub(super) replica: &'a Replica,
     pub(super) sealer: &'a Sealer,
     /// The application that has the service.
@@ -31,12 +31,12 @@ pub(super) struct Own<'a> {
     pub(super) service: &'a ServiceSpec,
 }
 
-impl Own<'_> {
+impl ManagedService<'_> {
     /// The server's address, and the account that creates others there. While it is not running, the error has its
     /// state.
-    pub(super) fn running(&self, kind: &Server) -> Result<Offer, Standing> {
+    pub(super) fn running(&self, kind: &Server) -> Result<Offer, ServerState> {
         let (address, port) = match self.standing() {
-            Standing::Running { address, port } => (address, port),
+            ServerState::Running { address, port } => (address, port),
             standing => return Err(standing),
         };
         // All names of this release are valid.
@@ -54,15 +54,15 @@ impl Own<'_> {
     }
 
     /// Like `running`, but creates the server if there is none. While it is not running, the error says why.
-    pub(super) async fn find(&self, kind: &Server, leading: &Leading) -> io::Result<Offer> {
+    pub(super) async fn find(&self, kind: &Server, leading: &TermProposer) -> io::Result<Offer> {
         let why = match self.running(kind) {
             Ok(offer) => return Ok(offer),
-            Err(Standing::Waiting(why)) => why,
-            Err(Standing::Absent | Standing::Running { .. }) => {
+            Err(ServerState::Waiting(why)) => why,
+            Err(ServerState::Absent | ServerState::Running { .. }) => {
                 self.make(leading).await?;
                 format!("{} is being started for it", kind.title)
             }
-            Err(Standing::Failed(why)) => {
+            Err(ServerState::Failed(why)) => {
                 tokio::time::sleep_until(Instant::now() + PAUSE).await;
                 self.make(leading).await?;
                 why
@@ -72,8 +72,8 @@ impl Own<'_> {
     }
 
     /// Lets the cluster delete the server; returns an error until it is gone.
-    pub(super) async fn remove(&self, leading: &Leading) -> io::Result<()> {
-        if self.standing() == Standing::Absent {
+    pub(super) async fn remove(&self, leading: &TermProposer) -> io::Result<()> {
+        if self.standing() == ServerState::Absent {
             return Ok(());
         }
         let command = Command::RemoveServer(RemoveServer {
@@ -84,12 +84,12 @@ impl Own<'_> {
         Err(io::Error::other("its server is being deleted"))
     }
 
-    fn standing(&self) -> Standing {
+    fn standing(&self) -> ServerState {
         let look = |state: &State| state.standing(self.owner, &self.service.name);
         self.replica.read(look)
     }
 
-    async fn make(&self, leading: &Leading) -> io::Result<()> {
+    async fn make(&self, leading: &TermProposer) -> io::Result<()> {
         let command = Command::MakeServer(MakeServer {
             application: self.owner,
             service: self.service.name.clone(),
@@ -106,7 +106,7 @@ impl Own<'_> {
     }
 }
 
-async fn propose(leading: &Leading, command: Command) -> io::Result<()> {
+async fn propose(leading: &TermProposer, command: Command) -> io::Result<()> {
     match leading.propose(command).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(rejection)) => Err(io::Error::other(rejection.message)),

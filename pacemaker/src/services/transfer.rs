@@ -17,7 +17,7 @@ use tokio::task::spawn_blocking;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 
 use super::beside::{DataBeside, Swap};
-use super::{Means, Provider, ServiceRequest, WalReader, existing, provider};
+use super::{Provider, ProviderContext, ServiceRequest, WalReader, existing, provider};
 
 /// The buffer between a thread and the reader of its output.
 const PIPE_BYTES: usize = 256 * 1024;
@@ -29,7 +29,7 @@ pub(super) type Output = BufWriter<SyncIoBridge<DuplexStream>>;
 
 /// Where an import goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Taking {
+pub(crate) enum ImportTarget {
     /// Into the live data. Data with other names stays.
     Live,
     /// Next to the live data, under this number.
@@ -49,7 +49,7 @@ impl Transfer {
     pub(crate) fn of(
         application: ApplicationId,
         service: &ServiceName,
-        means: &Means,
+        means: &ProviderContext,
     ) -> io::Result<Self> {
         let find = |state: &State, id: ApplicationId, name: &ServiceName| {
             let application = state.applications().get(&id)?;
@@ -111,7 +111,7 @@ impl Transfer {
         self.provider.export(self.order.clone(), data).await
     }
 
-    pub(crate) async fn import(&self, content: Content, taking: Taking) -> io::Result<()> {
+    pub(crate) async fn import(&self, content: Content, taking: ImportTarget) -> io::Result<()> {
         let order = self.order.clone();
         self.provider.import(order, content, taking).await
     }

@@ -11,7 +11,7 @@ use tar::{EntryType, Header};
 
 use super::super::copy::NO_TIME;
 use super::stream::Stream;
-use super::{Limits, Looks, UnpackError};
+use super::{EntryMetadata, Limits, UnpackError};
 
 /// The block size of the format.
 const BLOCK_BYTES: usize = 512;
@@ -39,7 +39,7 @@ const TIME_MAX: u64 = 253_402_300_800;
 pub(super) struct Entry {
     /// The path as in the archive, without NUL.
     pub(super) path: Vec<u8>,
-    pub(super) looks: Looks,
+    pub(super) looks: EntryMetadata,
     pub(super) kind: EntryKind,
 }
 
@@ -188,7 +188,7 @@ impl<Package: Read> Archive<Package> {
             EntryKind::SymbolicLink { .. } | EntryKind::HardLink { .. } => 0,
         };
         let modified = modified(header);
-        let looks = Looks { mode, modified };
+        let looks = EntryMetadata { mode, modified };
         Ok(Entry { path, looks, kind })
     }
 

@@ -19,7 +19,7 @@ use rustix::fs::{
 };
 use rustix::path::Arg;
 
-use super::{Limits, Looks, Summary, UnpackError};
+use super::{EntryMetadata, Limits, Summary, UnpackError};
 
 /// All file systems of Linux refuse longer names.
 const NAME_MAX_BYTES: usize = 255;
@@ -47,7 +47,7 @@ struct Directory {
     parent: DirectoryNumber,
     name: Rc<[u8]>,
     /// None if it exists only as a parent, without its own entry.
-    looks: Option<Looks>,
+    looks: Option<EntryMetadata>,
 }
 
 /// The tree that has been unpacked so far.
@@ -140,7 +140,11 @@ impl Layout {
         self.destination.join(OsStr::from_bytes(path))
     }
 
-    pub(super) fn add_directory(&mut self, path: &[u8], looks: Looks) -> Result<(), UnpackError> {
+    pub(super) fn add_directory(
+        &mut self,
+        path: &[u8],
+        looks: EntryMetadata,
+    ) -> Result<(), UnpackError> {
         let components = self.components(path)?;
         let Some(place) = self.place(path, &components)? else {
             // The root itself already exists.
@@ -162,7 +166,7 @@ impl Layout {
     pub(super) fn add_file(
         &mut self,
         path: &[u8],
-        looks: Looks,
+        looks: EntryMetadata,
         size: u64,
     ) -> Result<File, UnpackError> {
         let components = self.components(path)?;

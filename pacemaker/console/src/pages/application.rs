@@ -22,10 +22,10 @@ use common::rights::UserRole;
 use maud::{Markup, html};
 
 use crate::Console;
-use crate::ask::{PageResult, Visitor};
-use crate::page::{Next, Page, Section, ask, go};
+use crate::api_calls::{PageResult, Visitor};
+use crate::labels::{standing, state};
+use crate::page::{FormResponse, Page, Section, ask, go};
 use crate::rights::Rights;
-use crate::words::{standing, state};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     [
@@ -57,12 +57,12 @@ const TABS: [(&str, &str); 9] = [
 ];
 
 /// An application, and the visitor's rights.
-struct Shown {
+struct ApplicationPage {
     view: ApplicationView,
     rights: Rights,
 }
 
-impl Shown {
+impl ApplicationPage {
     async fn of(visitor: &Visitor, id: ApplicationId) -> PageResult<Self> {
         let (view, rights) = tokio::join!(visitor.get(&VIEW, id, &NoQuery {}), visitor.rights());
         Ok(Self {
@@ -125,6 +125,6 @@ impl Shown {
 }
 
 /// Redirects to the page of a job.
-fn watch(started: &JobStarted) -> PageResult<Next> {
+fn watch(started: &JobStarted) -> PageResult<FormResponse> {
     go(format!("/jobs/{}", started.job))
 }

@@ -16,9 +16,9 @@ use http::StatusCode;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use crate::ask::{PageResult, Refusal, Visitor};
-use crate::page::{Next, Page, Section, form, go, page};
-use crate::words::{Tone, bytes, current, filled, milli, missing, standing, state, time};
+use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::labels::{Tone, bytes, current, filled, milli, missing, standing, state, time};
+use crate::page::{FormResponse, Page, Section, form, go, page};
 use crate::{Console, graph, problems, session};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -120,7 +120,7 @@ struct NewWorkspace {
     stub: String,
 }
 
-async fn create_workspace(visitor: Visitor, (): (), new: NewWorkspace) -> PageResult<Next> {
+async fn create_workspace(visitor: Visitor, (): (), new: NewWorkspace) -> PageResult<FormResponse> {
     let stub = WorkspaceStub::parse(new.stub.trim()).map_err(|error| {
         Refusal::new(
             StatusCode::UNPROCESSABLE_ENTITY,
@@ -267,7 +267,7 @@ struct NewRepository {
     previews: Option<String>,
 }
 
-async fn connect(visitor: Visitor, (): (), new: NewRepository) -> PageResult<Next> {
+async fn connect(visitor: Visitor, (): (), new: NewRepository) -> PageResult<FormResponse> {
     let text = |text: &str| filled(text).map(str::to_owned);
     let secret = |text: &str| filled(text).map(|text| Secret::new(text.to_owned()));
     let application = ApplicationName::parse(new.application.trim()).map_err(|error| {
@@ -310,5 +310,5 @@ async fn connect(visitor: Visitor, (): (), new: NewRepository) -> PageResult<Nex
             dt { "Secret" } dd { code data-copy { (secret) } }
         }
     });
-    Ok(Next::Show(Box::new(page)))
+    Ok(FormResponse::Show(Box::new(page)))
 }

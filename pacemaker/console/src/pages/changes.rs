@@ -7,9 +7,9 @@ use common::api::changes::{ChangeFilter, LIST};
 use maud::html;
 
 use crate::Console;
-use crate::ask::{PageResult, Visitor};
+use crate::api_calls::{PageResult, Visitor};
+use crate::labels::time;
 use crate::page::{Page, Section, page, sentence};
-use crate::words::time;
 
 /// The number of changes on a page.
 const CHANGES_SHOWN: u64 = 100;

@@ -19,7 +19,7 @@ use http::{HeaderMap, StatusCode};
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use crate::ask::{PageResult, Refusal, Visitor};
+use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::page::{NOTHING, Page, Section, read_form, sentence};
 use crate::{Console, guard, session};
 

@@ -16,12 +16,12 @@ use http::HeaderMap;
 use maud::{Markup, html};
 
 use crate::Console;
-use crate::ask::{PageResult, Refusal, Visitor};
+use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::follow::{self, Resume};
+use crate::labels::{Tone, capitalized, state, time, took, word};
 use crate::output::{Lines, viewer};
-use crate::page::{Next, Page, Section, ask, form, go, page, sentence};
+use crate::page::{FormResponse, Page, Section, ask, form, go, page, sentence};
 use crate::tails::Log;
-use crate::words::{Tone, capitalized, state, time, took, word};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -172,7 +172,7 @@ pub(super) fn title(job: &Job) -> String {
     }
 }
 
-async fn abort(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Next> {
+async fn abort(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<FormResponse> {
     visitor.change(&ABORT, id, &()).await?;
     go(format!("/jobs/{id}"))
 }

@@ -14,10 +14,10 @@ use common::node::{Node, NodeState};
 use common::rights::UserRole;
 use maud::{Markup, html};
 
-use crate::ask::{PageResult, Visitor};
+use crate::api_calls::{PageResult, Visitor};
 use crate::graph::{Line, graph, spark};
-use crate::page::{Next, Page, Section, ask, form, go, page, sentence};
-use crate::words::{Tone, bytes, capitalized, milli, state, time, word};
+use crate::labels::{Tone, bytes, capitalized, milli, state, time, word};
+use crate::page::{FormResponse, Page, Section, ask, form, go, page, sentence};
 use crate::{Console, problems};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -220,17 +220,17 @@ fn instances(node: &Node, applications: &[ApplicationView]) -> Markup {
     }
 }
 
-async fn drain(visitor: Visitor, id: NodeId, _: NoQuery) -> PageResult<Next> {
+async fn drain(visitor: Visitor, id: NodeId, _: NoQuery) -> PageResult<FormResponse> {
     visitor.change(&DRAIN, id, &()).await?;
     go(format!("/machines/{id}"))
 }
 
-async fn undrain(visitor: Visitor, id: NodeId, _: NoQuery) -> PageResult<Next> {
+async fn undrain(visitor: Visitor, id: NodeId, _: NoQuery) -> PageResult<FormResponse> {
     visitor.change(&UNDRAIN, id, &()).await?;
     go(format!("/machines/{id}"))
 }
 
-async fn remove(visitor: Visitor, id: NodeId, removal: NodeRemoval) -> PageResult<Next> {
+async fn remove(visitor: Visitor, id: NodeId, removal: NodeRemoval) -> PageResult<FormResponse> {
     visitor.remove(&DELETE, id, &removal).await?;
     go("/machines")
 }

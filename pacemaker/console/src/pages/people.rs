@@ -20,9 +20,9 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::entry::no_randomness;
-use crate::ask::{PageResult, Refusal, Visitor};
-use crate::page::{Next, Page, Section, ask, form, go, page};
-use crate::words::{Tone, state, time};
+use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::labels::{Tone, state, time};
+use crate::page::{FormResponse, Page, Section, ask, form, go, page};
 use crate::{Console, session};
 
 /// How long an invitation is valid. The page that shows its link says so too.
@@ -191,7 +191,7 @@ impl RoleForm {
     }
 }
 
-async fn invite(visitor: Visitor, (): (), given: RoleForm) -> PageResult<Next> {
+async fn invite(visitor: Visitor, (): (), given: RoleForm) -> PageResult<FormResponse> {
     let name = given.person()?;
     let (workspace, application) = given.place()?;
     let role = given.role()?.ok_or_else(|| {
@@ -209,12 +209,16 @@ async fn invite(visitor: Visitor, (): (), given: RoleForm) -> PageResult<Next> {
 }
 
 /// Creates a link with which a user can choose a new password.
-async fn new_link(visitor: Visitor, (): (), named: UserForm) -> PageResult<Next> {
+async fn new_link(visitor: Visitor, (): (), named: UserForm) -> PageResult<FormResponse> {
     link(&visitor, named.name, None).await
 }
 
 /// Creates a link for choosing a password.
-async fn link(visitor: &Visitor, name: PersonName, role: Option<GrantedRole>) -> PageResult<Next> {
+async fn link(
+    visitor: &Visitor,
+    name: PersonName,
+    role: Option<GrantedRole>,
+) -> PageResult<FormResponse> {
     let secret = session::new_secret().map_err(|error| no_randomness(&error))?;
     let request = InvitePerson {
         name: name.clone(),
@@ -231,10 +235,10 @@ async fn link(visitor: &Visitor, name: PersonName, role: Option<GrantedRole>) ->
         p .hint { "Works once, expires in 7 days. Copy it now: you will not see it again." }
         p { a .button href="/people" { "All users" } }
     });
-    Ok(Next::Show(Box::new(page)))
+    Ok(FormResponse::Show(Box::new(page)))
 }
 
-async fn set_role(visitor: Visitor, (): (), given: RoleForm) -> PageResult<Next> {
+async fn set_role(visitor: Visitor, (): (), given: RoleForm) -> PageResult<FormResponse> {
     let (workspace, application) = given.place()?;
     let request = SetRole {
         person: Some(given.person()?),
@@ -252,7 +256,7 @@ struct UserForm {
     name: PersonName,
 }
 
-async fn remove(visitor: Visitor, (): (), named: UserForm) -> PageResult<Next> {
+async fn remove(visitor: Visitor, (): (), named: UserForm) -> PageResult<FormResponse> {
     let query = RemovalQuery::default();
     visitor.remove(&REMOVE, named.name, &query).await?;
     go("/people")

@@ -19,7 +19,7 @@ use pacemaker_client::openid::{Http, Login, ProviderError};
 use serde::{Deserialize, Serialize};
 
 use super::entry::{ReturnQuery, no_randomness, unsafe_way};
-use crate::ask::{PageResult, Refusal, Visitor};
+use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::{Console, session};
 
 /// The redirect URI, which an administrator registers with the provider.

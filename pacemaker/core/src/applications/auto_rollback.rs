@@ -14,13 +14,13 @@ use common::protocol::ProtocolVersion;
 use crate::action::Action;
 use crate::instances::{Level, stands};
 use crate::limits::MESSAGE_MAX_BYTES;
+use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::instances::Instance;
 use crate::records::outcome::{Rejection, stale};
 use crate::state::State;
 use crate::text::head;
 use crate::transition::Transition;
-use crate::wishes::Wishes;
 
 /// The number of tolerated restarts, because even good versions crash once.
 const RESTARTS_FORGIVEN: u32 = 1;
@@ -70,12 +70,18 @@ impl State {
 }
 
 /// Plans an automatic rollback if one is needed.
-pub(crate) fn plan_retreat(wishes: &Wishes<'_>, application: &Application) -> Option<Action> {
+pub(crate) fn plan_retreat(
+    new_plan: &PlanBuilder<'_>,
+    application: &Application,
+) -> Option<Action> {
     let from = application.current?;
-    wishes.state.retreat(application).map(|_| Action::Retreat {
-        application: application.id,
-        from,
-    })
+    new_plan
+        .state
+        .retreat(application)
+        .map(|_| Action::Retreat {
+            application: application.id,
+            from,
+        })
 }
 
 impl Transition<'_> {

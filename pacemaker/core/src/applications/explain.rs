@@ -8,9 +8,9 @@ use common::application::InstanceTypeSpec;
 use common::id::ApplicationId;
 use common::instance::InstanceState;
 
-use crate::instances::Wanted;
+use crate::instances::DesiredInstance;
 use crate::records::applications::{Application, Version, VersionGoal};
-use crate::records::instances::{Instance, Seen};
+use crate::records::instances::{Instance, ObservedState};
 use crate::sightings::Sightings;
 use crate::state::State;
 
@@ -160,7 +160,7 @@ impl State {
             .filter(|instance| !is_at_rest(instance, desire.of(instance.id)))
             .collect();
         // Instances with something to report come first.
-        let is_quiet = |seen: &Seen| seen.failure.is_none() && seen.unready.is_none();
+        let is_quiet = |seen: &ObservedState| seen.failure.is_none() && seen.unready.is_none();
         restless.sort_by_key(|instance| is_quiet(&instance.seen));
         for instance in restless.iter().take(EXPLAINED_MAX) {
             lines.push(self.instance_sentence(instance));
@@ -211,19 +211,19 @@ impl State {
 const EXPLAINED_MAX: usize = 3;
 
 /// True when there is nothing to say about an instance.
-fn is_at_rest(instance: &Instance, wanted: Wanted) -> bool {
+fn is_at_rest(instance: &Instance, wanted: DesiredInstance) -> bool {
     match wanted {
         // An instance that keeps crashing is running in between.
-        Wanted::Running => {
+        DesiredInstance::Running => {
             instance.seen.state == InstanceState::Running
                 && instance.seen.restarts == 0
                 && instance.seen.unreachable.is_none()
                 && instance.seen.unready.is_none()
         }
-        Wanted::Registered => matches!(
+        DesiredInstance::Registered => matches!(
             instance.seen.state,
             InstanceState::Registered | InstanceState::Stopped
         ),
-        Wanted::Gone => false,
+        DesiredInstance::Gone => false,
     }
 }

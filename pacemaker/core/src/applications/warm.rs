@@ -6,10 +6,10 @@ use common::time::Timestamp;
 
 use crate::action::Action;
 use crate::limits::REGISTERED_VERSIONS_KEPT;
+use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, VersionGoal, Warm};
 use crate::records::outcome::{Rejection, stale};
 use crate::transition::Transition;
-use crate::wishes::Wishes;
 
 impl Transition<'_> {
     /// Keeps the previous version warm, and stops the one that was warm before it. After a restart, the old processes
@@ -106,9 +106,10 @@ impl Transition<'_> {
     }
 }
 
-pub(crate) fn plan_warm(wishes: &Wishes<'_>, application: &Application) -> Option<Action> {
+pub(crate) fn plan_warm(new_plan: &PlanBuilder<'_>, application: &Application) -> Option<Action> {
     let warm = application.warm?;
-    let is_due = wishes.now >= warm.until && !wishes.state.is_busy_with(application, warm.version);
+    let is_due =
+        new_plan.now >= warm.until && !new_plan.state.is_busy_with(application, warm.version);
     is_due.then_some(Action::EndWarm {
         application: application.id,
         version: warm.version,

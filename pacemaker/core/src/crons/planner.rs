@@ -112,20 +112,20 @@ impl CronPlanner {
         gone: &BTreeSet<NodeId>,
     ) -> Vec<CronDecision> {
         self.notice(state, wall);
-        let mut wishes = CronPlanBuilder::new(state, wall, self.room);
-        wishes.shortages = std::mem::take(&mut self.shortages);
-        wishes.shortages.forget_old(wall);
-        self.lose(&mut wishes, me, gone);
-        Self::rewind_runs(&mut wishes);
-        Self::claim(&mut wishes);
-        self.decide(&mut wishes);
-        if wishes.allowed == 0 {
-            wishes.shortages.note(None, wall, wall);
+        let mut new_plan = CronPlanBuilder::new(state, wall, self.room);
+        new_plan.shortages = std::mem::take(&mut self.shortages);
+        new_plan.shortages.forget_old(wall);
+        self.lose(&mut new_plan, me, gone);
+        Self::rewind_runs(&mut new_plan);
+        Self::claim(&mut new_plan);
+        self.decide(&mut new_plan);
+        if new_plan.allowed == 0 {
+            new_plan.shortages.note(None, wall, wall);
         }
-        let told = wishes.tell_shortages();
-        self.deadline = self.next_after(&wishes).into_iter().chain(told).min();
-        self.shortages = wishes.shortages;
-        wishes.decisions
+        let told = new_plan.tell_shortages();
+        self.deadline = self.next_after(&new_plan).into_iter().chain(told).min();
+        self.shortages = new_plan.shortages;
+        new_plan.decisions
     }
 
     /// When to plan again even if nothing changes, by the wall clock. Valid after an empty plan.
@@ -162,9 +162,9 @@ impl CronPlanner {
     }
 
     /// Decides about due slots, one application after another.
-    fn decide(&mut self, wishes: &mut CronPlanBuilder<'_>) {
+    fn decide(&mut self, new_plan: &mut CronPlanBuilder<'_>) {
         let is_due = |alarm: &Alarm| {
-            let is_past = alarm.next.is_some_and(|next| next <= wishes.wall);
+            let is_past = alarm.next.is_some_and(|next| next <= new_plan.wall);
             alarm.is_due || is_past
         };
         let due = self.alarms.iter().filter(|(_, alarm)| is_due(alarm));
@@ -172,13 +172,13 @@ impl CronPlanner {
         let first = turns.partition_point(|id| *id < self.turn);
         turns.rotate_left(first);
         for id in turns {
-            if wishes.is_full() || wishes.is_tired() {
+            if new_plan.is_full() || new_plan.is_tired() {
                 self.turn = id;
-                wishes.is_partial = true;
+                new_plan.is_partial = true;
                 return;
             }
-            if let Some(application) = wishes.state.applications.get(&id) {
-                let alarm = wishes.decide_application(application);
+            if let Some(application) = new_plan.state.applications.get(&id) {
+                let alarm = new_plan.decide_application(application);
                 self.alarms.insert(id, alarm);
             } else {
                 self.alarms.remove(&id);
@@ -187,14 +187,14 @@ impl CronPlanner {
     }
 
     /// When something will be due even if nothing changes.
-    fn next_after(&self, wishes: &CronPlanBuilder<'_>) -> Option<Timestamp> {
-        let wall = wishes.wall;
-        if wishes.is_partial {
+    fn next_after(&self, new_plan: &CronPlanBuilder<'_>) -> Option<Timestamp> {
+        let wall = new_plan.wall;
+        if new_plan.is_partial {
             return Some(wall);
         }
         let slot = self.alarms.values().filter_map(|alarm| alarm.next).min();
-        let room = wishes.waits.then(|| wall.after(WAIT_FOR_ROOM));
-        [slot, room, self.next_of_runs(wishes.state, wall)]
+        let room = new_plan.waits.then(|| wall.after(WAIT_FOR_ROOM));
+        [slot, room, self.next_of_runs(new_plan.state, wall)]
             .into_iter()
             .flatten()
             .min()

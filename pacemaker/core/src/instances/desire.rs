@@ -17,7 +17,7 @@ use crate::state::State;
 
 /// The desired state of one instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wanted {
+pub(crate) enum DesiredInstance {
     /// It has a process.
     Running,
     /// It has a directory, but no process.
@@ -30,7 +30,7 @@ pub(crate) enum Wanted {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct TypeDesire<'a> {
     /// Every assigned instance, by ID.
-    pub(crate) wanted: Vec<(&'a Instance, Wanted)>,
+    pub(crate) wanted: Vec<(&'a Instance, DesiredInstance)>,
     /// How many instances are missing.
     pub(crate) missing: u32,
     /// Nodes on which an instance keeps crashing or cannot be reached. No other instance is tried there.
@@ -42,12 +42,12 @@ pub(crate) struct TypeDesire<'a> {
 
 impl TypeDesire<'_> {
     /// The desired state of one instance. Those that are not assigned should be gone.
-    pub(crate) fn of(&self, id: InstanceId) -> Wanted {
+    pub(crate) fn of(&self, id: InstanceId) -> DesiredInstance {
         self.wanted
             .binary_search_by_key(&id, |(instance, _)| instance.id)
             .ok()
             .and_then(|position| self.wanted.get(position))
-            .map_or(Wanted::Gone, |(_, wanted)| *wanted)
+            .map_or(DesiredInstance::Gone, |(_, wanted)| *wanted)
     }
 }
 
@@ -67,7 +67,7 @@ impl State {
             .collect();
         let goal = self.goal_of_type(application, version, spec);
         let Some(goal) = goal else {
-            let gone = assigned.into_iter().map(|one| (one, Wanted::Gone));
+            let gone = assigned.into_iter().map(|one| (one, DesiredInstance::Gone));
             return TypeDesire {
                 wanted: gone.collect(),
                 ..TypeDesire::default()
@@ -144,7 +144,7 @@ impl State {
     }
 
     /// The desired state of one instance. Those that are not assigned should be gone.
-    pub(crate) fn wanted(&self, instance: &Instance) -> Wanted {
+    pub(crate) fn wanted(&self, instance: &Instance) -> DesiredInstance {
         let verdict = || {
             let application = self.applications.get(&instance.application)?;
             let version = application.versions.get(&instance.version)?;
@@ -152,7 +152,7 @@ impl State {
             let desire = self.desire(application, version, spec);
             Some(desire.of(instance.id))
         };
-        verdict().unwrap_or(Wanted::Gone)
+        verdict().unwrap_or(DesiredInstance::Gone)
     }
 
     /// True for an instance of a type that only one version may run at a time.
@@ -230,7 +230,8 @@ impl State {
                 .filter_map(|other| self.instances.get(other))
                 .filter(|other| other.instance_type == instance.instance_type)
                 .filter(|other| {
-                    other.version != instance.version || self.wanted(other) != Wanted::Running
+                    other.version != instance.version
+                        || self.wanted(other) != DesiredInstance::Running
                 })
                 .all(|other| other.quiet)
     }

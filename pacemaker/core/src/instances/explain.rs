@@ -6,7 +6,7 @@ use common::instance::{InstanceGoal, InstanceState};
 use common::node::Role;
 use common::workspace::DEFAULT_WORKSPACE;
 
-use super::desire::{Wanted, is_worn};
+use super::desire::{DesiredInstance, is_worn};
 use crate::records::instances::{Exposure, Instance};
 use crate::sightings::Sightings;
 use crate::state::State;
@@ -45,9 +45,9 @@ impl State {
     /// The desired and the actual state in one sentence.
     pub(crate) fn instance_sentence(&self, instance: &Instance) -> String {
         let wanted = match self.wanted(instance) {
-            Wanted::Running => "should be running",
-            Wanted::Registered => "should be stopped",
-            Wanted::Gone => "should be removed",
+            DesiredInstance::Running => "should be running",
+            DesiredInstance::Registered => "should be stopped",
+            DesiredInstance::Gone => "should be removed",
         };
         let state = match instance.seen.state {
             InstanceState::Allocated => "is being installed",
@@ -93,7 +93,7 @@ impl State {
             }
             Exposure::Out => {}
         }
-        if self.wanted(instance) == Wanted::Running
+        if self.wanted(instance) == DesiredInstance::Running
             && instance.goal == InstanceGoal::Registered
             && !self.may_start(instance)
         {
@@ -135,7 +135,7 @@ impl State {
             (false, _) => failure.message.clone(),
         }];
         lines.extend(quoted(&failure.output_tail));
-        if !runs && self.wanted(instance) == Wanted::Running {
+        if !runs && self.wanted(instance) == DesiredInstance::Running {
             lines.push(format!(
                 "its heart has restarted it {restarts} times and will try again: immediately at first, then after a delay that doubles from 1 s to 5 min"
             ));

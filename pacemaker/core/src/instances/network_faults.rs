@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::id::{InstanceId, NodeId};
 
+use crate::plan_builder::Reachability;
 use crate::records::instances::{Instance, Unreachable};
 use crate::sightings::Sightings;
 use crate::state::State;
-use crate::wishes::Reach;
 
 /// The number of listed instances of a node. `pm status` has the others.
 const INSTANCES_NAMED_MAX: usize = 5;
@@ -23,7 +23,7 @@ impl State {
                 cut.entry(key).or_default().push(instance.id);
             }
         }
-        let reach = Reach::of(self, sightings, false);
+        let reach = Reachability::of(self, sightings, false);
         let cut_off = reach.cut_off().iter().map(|router| {
             format!(
                 "The router of {} cannot reach any instance on other machines, but other routers can: check its network.",

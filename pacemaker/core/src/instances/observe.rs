@@ -14,23 +14,23 @@ use common::protocol::ProtocolVersion;
 use super::desire::has_no_process;
 use crate::action::Action;
 use crate::limits::MESSAGE_MAX_BYTES;
-use crate::records::instances::{Exposure, Instance, Seen};
+use crate::plan_builder::PlanBuilder;
+use crate::records::instances::{Exposure, Instance, ObservedState};
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Rejection, stale};
 use crate::state::State;
 use crate::text::{head, tail};
 use crate::transition::Transition;
-use crate::wishes::Wishes;
 
 /// Examines nodes with new reports. Those without any news are removed from the list.
 ///
 /// A heart that reports the same port for two instances stays on the list. The owner of the port depends on what
 /// happens to the other instance, which no report announces.
-pub(crate) fn plan_observations(wishes: &mut Wishes<'_>, news: &mut BTreeSet<NodeId>) {
-    let (state, sightings) = (wishes.state, wishes.sightings);
+pub(crate) fn plan_observations(new_plan: &mut PlanBuilder<'_>, news: &mut BTreeSet<NodeId>) {
+    let (state, sightings) = (new_plan.state, new_plan.sightings);
     let nodes: Vec<NodeId> = news.iter().copied().collect();
     for id in nodes {
-        if wishes.busy_nodes.contains(&id) {
+        if new_plan.busy_nodes.contains(&id) {
             continue;
         }
         let node = state
@@ -41,16 +41,16 @@ pub(crate) fn plan_observations(wishes: &mut Wishes<'_>, news: &mut BTreeSet<Nod
             news.remove(&id);
             continue;
         };
-        if is_known(wishes, node, &sighting.report) {
+        if is_known(new_plan, node, &sighting.report) {
             news.remove(&id);
             continue;
         }
-        let before = wishes.actions.len();
-        observe_node(wishes, node, &sighting.report);
-        if wishes.is_full() {
+        let before = new_plan.actions.len();
+        observe_node(new_plan, node, &sighting.report);
+        if new_plan.is_full() {
             return;
         }
-        if wishes.actions.len() == before && !has_contested_port(&sighting.report) {
+        if new_plan.actions.len() == before && !has_contested_port(&sighting.report) {
             news.remove(&id);
         }
     }
@@ -58,8 +58,8 @@ pub(crate) fn plan_observations(wishes: &mut Wishes<'_>, news: &mut BTreeSet<Nod
 
 /// True if a report agrees with the state about every instance of the node, and mentions no other. This is the usual
 /// case, and is recognized without copying anything.
-fn is_known(wishes: &Wishes<'_>, node: &NodeRecord, report: &HeartReport) -> bool {
-    let state = wishes.state;
+fn is_known(new_plan: &PlanBuilder<'_>, node: &NodeRecord, report: &HeartReport) -> bool {
+    let state = new_plan.state;
     report.instances.len() == node.instances.len()
         && report.instances.iter().all(|said| {
             node.instances.contains(&said.id)
@@ -70,7 +70,7 @@ fn is_known(wishes: &Wishes<'_>, node: &NodeRecord, report: &HeartReport) -> boo
                         && seen.failure == said.failure
                         && seen.unready == unready(state, said);
                     is_same
-                        && seen.unreachable == wishes.reach.of_instance(state, instance)
+                        && seen.unreachable == new_plan.reach.of_instance(state, instance)
                         && instance.assigned
                         && (instance.exposure == Exposure::In || instance.quiet)
                 })
@@ -83,12 +83,12 @@ fn has_contested_port(report: &HeartReport) -> bool {
     !claims.all(|port| ports.insert(port))
 }
 
-fn observe_node(wishes: &mut Wishes<'_>, node: &NodeRecord, report: &HeartReport) {
-    let reported: BTreeMap<InstanceId, Seen> = seen_instances(wishes.state, report);
+fn observe_node(new_plan: &mut PlanBuilder<'_>, node: &NodeRecord, report: &HeartReport) {
+    let reported: BTreeMap<InstanceId, ObservedState> = seen_instances(new_plan.state, report);
     let known: Vec<&Instance> = node
         .instances
         .iter()
-        .filter_map(|instance| wishes.state.instances.get(instance))
+        .filter_map(|instance| new_plan.state.instances.get(instance))
         .collect();
     // Removed instances are forgotten first, because another may already use their port.
     for instance in &known {
@@ -96,8 +96,8 @@ fn observe_node(wishes: &mut Wishes<'_>, node: &NodeRecord, report: &HeartReport
             && report.assignment >= instance.goal_generation
             && !reported.contains_key(&instance.id);
         if is_gone {
-            wishes.busy_applications.insert(instance.application);
-            wishes.wish(Action::Forget {
+            new_plan.busy_applications.insert(instance.application);
+            new_plan.add(Action::Forget {
                 instance: instance.id,
                 generation: instance.generation,
             });
@@ -107,13 +107,13 @@ fn observe_node(wishes: &mut Wishes<'_>, node: &NodeRecord, report: &HeartReport
         let Some(seen) = reported.get(&instance.id) else {
             continue;
         };
-        let seen = Seen {
-            unreachable: wishes.reach.of_instance(wishes.state, instance),
+        let seen = ObservedState {
+            unreachable: new_plan.reach.of_instance(new_plan.state, instance),
             ..seen.clone()
         };
-        if is_news(wishes.state, instance, &seen, report) {
-            wishes.busy_applications.insert(instance.application);
-            wishes.wish(Action::Observe {
+        if is_news(new_plan.state, instance, &seen, report) {
+            new_plan.busy_applications.insert(instance.application);
+            new_plan.add(Action::Observe {
                 instance: instance.id,
                 generation: instance.generation,
                 assignment: report.assignment,
@@ -124,7 +124,7 @@ fn observe_node(wishes: &mut Wishes<'_>, node: &NodeRecord, report: &HeartReport
 }
 
 /// True if the observation would change the state.
-fn is_news(state: &State, instance: &Instance, seen: &Seen, report: &HeartReport) -> bool {
+fn is_news(state: &State, instance: &Instance, seen: &ObservedState, report: &HeartReport) -> bool {
     if instance.seen != *seen {
         return true;
     }
@@ -139,13 +139,13 @@ fn is_news(state: &State, instance: &Instance, seen: &Seen, report: &HeartReport
 }
 
 /// The reported state of each instance, within the limits of the state, and with each port only once.
-fn seen_instances(state: &State, report: &HeartReport) -> BTreeMap<InstanceId, Seen> {
-    let mut seen: BTreeMap<InstanceId, Seen> = BTreeMap::new();
+fn seen_instances(state: &State, report: &HeartReport) -> BTreeMap<InstanceId, ObservedState> {
+    let mut seen: BTreeMap<InstanceId, ObservedState> = BTreeMap::new();
     for instance in &report.instances {
         if instance.state == InstanceState::Lost {
             continue;
         }
-        let mut what = Seen::from(instance);
+        let mut what = ObservedState::from(instance);
         what.failure = what.failure.as_ref().map(bounded);
         what.unready = unready(state, instance);
         seen.insert(instance.id, what);
@@ -188,7 +188,7 @@ impl Transition<'_> {
         id: InstanceId,
         generation: Generation,
         assignment: Generation,
-        seen: &Seen,
+        seen: &ObservedState,
     ) -> Result<(), Rejection> {
         let before = self.fenced(id, generation)?;
         if seen.state == InstanceState::Lost {
@@ -207,7 +207,7 @@ impl Transition<'_> {
         if instance.seen.state != seen.state {
             instance.since = now;
         }
-        instance.seen = Seen {
+        instance.seen = ObservedState {
             failure: failure.clone(),
             unready: seen
                 .unready

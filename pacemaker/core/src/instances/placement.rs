@@ -7,37 +7,37 @@ use common::job::StepName;
 use common::time::Timestamp;
 
 use super::candidates::{Candidates, PlacementRequest};
-use super::desire::{TypeDesire, Wanted, is_worn};
+use super::desire::{DesiredInstance, TypeDesire, is_worn};
 use crate::action::Action;
+use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, Version};
 use crate::records::instances::{Exposure, Instance};
 use crate::records::jobs::JobRecord;
 use crate::state::State;
-use crate::wishes::Wishes;
 
 /// Plans for an application for which this tick has no other action. Returns true if it has reached its desired state,
 /// and stays there until something changes.
 pub(crate) fn plan_placement(
-    wishes: &mut Wishes<'_>,
+    new_plan: &mut PlanBuilder<'_>,
     application: &Application,
     candidates: &mut Candidates,
 ) -> bool {
-    let before = wishes.actions.len();
-    presume_stopped(wishes, application);
-    if wishes.actions.len() > before {
+    let before = new_plan.actions.len();
+    presume_stopped(new_plan, application);
+    if new_plan.actions.len() > before {
         return false;
     }
-    let mut is_at_rest = application.switch.is_none() && !is_building(wishes, application);
+    let mut is_at_rest = application.switch.is_none() && !is_building(new_plan, application);
     for version in application.versions.values() {
         for spec in &version.spec.instance_types {
-            is_at_rest &= plan_type(wishes, application, version, spec, candidates);
+            is_at_rest &= plan_type(new_plan, application, version, spec, candidates);
         }
     }
     is_at_rest
 }
 
-fn is_building(wishes: &Wishes<'_>, application: &Application) -> bool {
-    let job = wishes.state.running_job(application);
+fn is_building(new_plan: &PlanBuilder<'_>, application: &Application) -> bool {
+    let job = new_plan.state.running_job(application);
     let step = job.and_then(JobRecord::step);
     matches!(step, Some(StepName::Prepare | StepName::Release))
 }
@@ -77,8 +77,8 @@ fn presumed_stopped_at(
 }
 
 /// Lost instances that were removed are in no desired state, but a successor may wait for them.
-fn presume_stopped(wishes: &mut Wishes<'_>, application: &Application) {
-    let (state, elected) = (wishes.state, wishes.sightings.elected);
+fn presume_stopped(new_plan: &mut PlanBuilder<'_>, application: &Application) {
+    let (state, elected) = (new_plan.state, new_plan.sightings.elected);
     let is_exclusive = |spec: &InstanceTypeSpec| spec.exclusive;
     for version in application.versions.values() {
         if !version.spec.instance_types.iter().any(is_exclusive) {
@@ -89,8 +89,8 @@ fn presume_stopped(wishes: &mut Wishes<'_>, application: &Application) {
             .iter()
             .filter_map(|id| state.instances.get(id))
         {
-            if presumed_stopped_at(state, instance, elected).is_some_and(|at| wishes.now >= at) {
-                wishes.wish(Action::PresumeStopped {
+            if presumed_stopped_at(state, instance, elected).is_some_and(|at| new_plan.now >= at) {
+                new_plan.add(Action::PresumeStopped {
                     instance: instance.id,
                     generation: instance.generation,
                 });
@@ -102,18 +102,18 @@ fn presume_stopped(wishes: &mut Wishes<'_>, application: &Application) {
 /// Plans for one type of one version. Returns true if it has reached its desired state, and stays there until
 /// something changes.
 fn plan_type(
-    wishes: &mut Wishes<'_>,
+    new_plan: &mut PlanBuilder<'_>,
     application: &Application,
     version: &Version,
     spec: &InstanceTypeSpec,
     candidates: &mut Candidates,
 ) -> bool {
-    let state = wishes.state;
+    let state = new_plan.state;
     let desire = state.desire(application, version, spec);
-    if !move_instances(wishes, spec, &desire) {
+    if !move_instances(new_plan, spec, &desire) {
         return false;
     }
-    place_missing(wishes, application, version, spec, &desire, candidates);
+    place_missing(new_plan, application, version, spec, &desire, candidates);
     let are_gone = !spec.exclusive
         || version
             .instances
@@ -130,13 +130,13 @@ fn plan_type(
 }
 
 /// True if an instance's goal already matches its desired state.
-fn is_told(instance: &Instance, wanted: Wanted) -> bool {
+fn is_told(instance: &Instance, wanted: DesiredInstance) -> bool {
     match wanted {
-        Wanted::Running => {
+        DesiredInstance::Running => {
             instance.goal == InstanceGoal::Running && instance.exposure != Exposure::Withdrawn
         }
-        Wanted::Registered => instance.goal == InstanceGoal::Registered,
-        Wanted::Gone => false,
+        DesiredInstance::Registered => instance.goal == InstanceGoal::Registered,
+        DesiredInstance::Gone => false,
     }
 }
 
@@ -145,16 +145,16 @@ fn is_told(instance: &Instance, wanted: Wanted) -> bool {
 /// The removal of an instance that keeps crashing also removes the reason to avoid its node, and the nodes that are
 /// left decide which other instances of the type are kept.
 fn move_instances(
-    wishes: &mut Wishes<'_>,
+    new_plan: &mut PlanBuilder<'_>,
     spec: &InstanceTypeSpec,
     desire: &TypeDesire<'_>,
 ) -> bool {
     for (instance, wanted) in &desire.wanted {
-        if let Some(action) = next_move(wishes, instance, spec, *wanted) {
+        if let Some(action) = next_move(new_plan, instance, spec, *wanted) {
             let frees_node = matches!(action, Action::Unassign { .. })
                 && is_worn(instance)
                 && desire.worn.contains(&instance.node);
-            wishes.wish(action);
+            new_plan.add(action);
             if frees_node {
                 return false;
             }
@@ -165,66 +165,73 @@ fn move_instances(
 
 /// The next action for an instance, if it is due.
 fn next_move(
-    wishes: &Wishes<'_>,
+    new_plan: &PlanBuilder<'_>,
     instance: &Instance,
     spec: &InstanceTypeSpec,
-    wanted: Wanted,
+    wanted: DesiredInstance,
 ) -> Option<Action> {
     let (id, generation) = (instance.id, instance.generation);
     let is_running_goal = instance.goal == InstanceGoal::Running;
     match wanted {
-        Wanted::Running if !is_running_goal => {
-            wishes.state.may_start(instance).then_some(Action::SetGoal {
+        DesiredInstance::Running if !is_running_goal => new_plan
+            .state
+            .may_start(instance)
+            .then_some(Action::SetGoal {
                 instance: id,
                 generation,
                 goal: InstanceGoal::Running,
+            }),
+        DesiredInstance::Running => {
+            (instance.exposure == Exposure::Withdrawn).then_some(Action::Restore {
+                instance: id,
+                generation,
             })
         }
-        Wanted::Running => (instance.exposure == Exposure::Withdrawn).then_some(Action::Restore {
-            instance: id,
-            generation,
-        }),
-        Wanted::Registered if !is_running_goal => None,
-        Wanted::Registered | Wanted::Gone if instance.exposure == Exposure::In => {
+        DesiredInstance::Registered if !is_running_goal => None,
+        DesiredInstance::Registered | DesiredInstance::Gone
+            if instance.exposure == Exposure::In =>
+        {
             Some(Action::Withdraw {
                 instance: id,
                 generation,
             })
         }
-        Wanted::Registered | Wanted::Gone => match wishes.release(instance, spec) {
-            Release::Waits => None,
-            Release::BeginsToDrain => Some(Action::BeginDrain {
-                instance: id,
-                generation,
-            }),
-            Release::Free if wanted == Wanted::Registered => Some(Action::SetGoal {
-                instance: id,
-                generation,
-                goal: InstanceGoal::Registered,
-            }),
-            Release::Free => Some(Action::Unassign {
-                instance: id,
-                generation,
-            }),
-        },
+        DesiredInstance::Registered | DesiredInstance::Gone => {
+            match new_plan.release(instance, spec) {
+                Release::Waits => None,
+                Release::BeginsToDrain => Some(Action::BeginDrain {
+                    instance: id,
+                    generation,
+                }),
+                Release::Free if wanted == DesiredInstance::Registered => Some(Action::SetGoal {
+                    instance: id,
+                    generation,
+                    goal: InstanceGoal::Registered,
+                }),
+                Release::Free => Some(Action::Unassign {
+                    instance: id,
+                    generation,
+                }),
+            }
+        }
     }
 }
 
 fn place_missing(
-    wishes: &mut Wishes<'_>,
+    new_plan: &mut PlanBuilder<'_>,
     application: &Application,
     version: &Version,
     spec: &InstanceTypeSpec,
     desire: &TypeDesire<'_>,
     candidates: &mut Candidates,
 ) {
-    let state = wishes.state;
+    let state = new_plan.state;
     let missing = usize::try_from(desire.missing).unwrap_or(usize::MAX);
-    let count = missing.min(wishes.room());
+    let count = missing.min(new_plan.room());
     if version.package.is_none() || count == 0 {
         return;
     }
-    let sightings = wishes.sightings;
+    let sightings = new_plan.sightings;
     let present = desire.wanted.iter().map(|(instance, _)| instance.node);
     let mut present: Vec<NodeId> = present.collect();
     let mut choose = |worn: &[NodeId], count| {
@@ -247,7 +254,7 @@ fn place_missing(
         chosen.extend(choose(&desire.worn, count.saturating_sub(chosen.len())));
     }
     for node in chosen {
-        wishes.wish(Action::Place {
+        new_plan.add(Action::Place {
             application: application.id,
             version: version.number,
             instance_type: spec.name.clone(),
@@ -256,7 +263,7 @@ fn place_missing(
     }
 }
 
-impl Wishes<'_> {
+impl PlanBuilder<'_> {
     /// What a withdrawn instance still waits for before it may be stopped.
     fn release(&self, instance: &Instance, spec: &InstanceTypeSpec) -> Release {
         let was_routed = instance.left > Generation(0) && !spec.standalone;

@@ -8,7 +8,7 @@ use common::instance::{InstanceGoal, InstanceState};
 
 use crate::nodes::suits;
 use crate::records::applications::{Application, Version};
-use crate::records::instances::{Exposure, Instance, Seen};
+use crate::records::instances::{Exposure, Instance, ObservedState};
 use crate::records::outcome::{Rejection, stale};
 use crate::transition::{PlacementCache, Transition};
 
@@ -48,7 +48,7 @@ impl Transition<'_> {
             goal_generation: index,
             goal_at: now,
             generation: index,
-            seen: Seen {
+            seen: ObservedState {
                 state: InstanceState::Allocated,
                 port: None,
                 pid: None,

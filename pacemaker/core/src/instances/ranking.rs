@@ -17,7 +17,7 @@ use common::id::{InstanceId, NodeId};
 use common::instance::{InstanceGoal, InstanceState};
 use common::time::Timestamp;
 
-use super::desire::{TypeDesire, Wanted, is_met, is_worn};
+use super::desire::{DesiredInstance, TypeDesire, is_met, is_worn};
 use crate::records::instances::{Exposure, Instance};
 use crate::state::State;
 
@@ -168,7 +168,10 @@ impl<'a> RankedInstances<'a> {
         let wanted = wanted_for(goal);
         let mut desire = self.begin_desire();
         let idle = settled.saturating_sub(running);
-        desire.want(&kept, &[(wanted, running), (Wanted::Registered, idle)]);
+        desire.want(
+            &kept,
+            &[(wanted, running), (DesiredInstance::Registered, idle)],
+        );
         desire.want(surplus, &[]);
         desire.want_no_start(&self.leaving, goal, leaving);
         desire.want(&self.lost, &[(wanted, lost)]);
@@ -179,11 +182,11 @@ impl<'a> RankedInstances<'a> {
 
 impl<'a> TypeDesire<'a> {
     /// Assigns goals to instances in order, each to its number of them. The rest should be removed.
-    fn want(&mut self, instances: &[&'a Instance], shares: &[(Wanted, usize)]) {
+    fn want(&mut self, instances: &[&'a Instance], shares: &[(DesiredInstance, usize)]) {
         let verdicts = shares
             .iter()
             .flat_map(|(wanted, count)| std::iter::repeat_n(*wanted, *count))
-            .chain(std::iter::repeat(Wanted::Gone));
+            .chain(std::iter::repeat(DesiredInstance::Gone));
         self.wanted.extend(instances.iter().copied().zip(verdicts));
     }
 
@@ -215,10 +218,10 @@ fn serves(instance: &Instance, goal: InstanceGoal) -> bool {
     returns || is_met(instance, goal)
 }
 
-fn wanted_for(goal: InstanceGoal) -> Wanted {
+fn wanted_for(goal: InstanceGoal) -> DesiredInstance {
     match goal {
-        InstanceGoal::Running => Wanted::Running,
-        InstanceGoal::Registered => Wanted::Registered,
+        InstanceGoal::Running => DesiredInstance::Running,
+        InstanceGoal::Registered => DesiredInstance::Registered,
     }
 }
 

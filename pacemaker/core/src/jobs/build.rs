@@ -15,22 +15,22 @@ use super::run;
 use crate::action::Action;
 use crate::instances::bounded;
 use crate::nodes::suits;
+use crate::plan_builder::PlanBuilder;
 use crate::records::applications::Application;
 use crate::records::jobs::JobRecord;
 use crate::records::outcome::{Rejection, stale};
 use crate::transition::Transition;
-use crate::wishes::Wishes;
 
 /// Plans the next action for an application's build. A silent builder is replaced.
-pub(crate) fn plan_build(wishes: &Wishes<'_>, application: &Application) -> Option<Action> {
-    let job = wishes
+pub(crate) fn plan_build(new_plan: &PlanBuilder<'_>, application: &Application) -> Option<Action> {
+    let job = new_plan
         .state
         .running_job(application)
         .filter(|job| is_building(job))?;
     let is_release = job.step() == Some(StepName::Release);
     match job.builder {
-        Some(builder) if can_build(wishes, builder) => {
-            outcome(wishes, job.job.id, builder, is_release)
+        Some(builder) if can_build(new_plan, builder) => {
+            outcome(new_plan, job.job.id, builder, is_release)
         }
         // The release commands may have done anything, and may still be running.
         Some(builder) if is_release => Some(Action::FailBuild {
@@ -38,8 +38,8 @@ pub(crate) fn plan_build(wishes: &Wishes<'_>, application: &Application) -> Opti
             node: builder,
             failure: interrupted(),
         }),
-        None | Some(_) if is_release => assign_release(wishes, job),
-        None | Some(_) => assign(wishes, job),
+        None | Some(_) if is_release => assign_release(new_plan, job),
+        None | Some(_) => assign(new_plan, job),
     }
 }
 
@@ -61,13 +61,13 @@ fn interrupted() -> Failure {
 }
 
 /// Chooses a node that could run the application, with the runtime and the files of its first type.
-fn assign_release(wishes: &Wishes<'_>, job: &JobRecord) -> Option<Action> {
-    let state = wishes.state;
+fn assign_release(new_plan: &PlanBuilder<'_>, job: &JobRecord) -> Option<Action> {
+    let state = new_plan.state;
     let application = state.applications.get(&job.job.application)?;
     let version = application.versions.get(&job.job.version_number)?;
     let spec = version.spec.instance_types.first()?;
     let nodes = state.builder_nodes(None).filter(|node| {
-        let sighting = wishes.sightings.hearts.get(&node.node.id);
+        let sighting = new_plan.sightings.hearts.get(&node.node.id);
         let knows_release =
             sighting.is_some_and(|one| one.report.protocol >= ProtocolVersion::SECOND);
         knows_release && suits(&node.node.description, spec)
@@ -80,8 +80,8 @@ fn assign_release(wishes: &Wishes<'_>, job: &JobRecord) -> Option<Action> {
     })
 }
 
-pub(super) fn can_build(wishes: &Wishes<'_>, node: NodeId) -> bool {
-    wishes
+pub(super) fn can_build(new_plan: &PlanBuilder<'_>, node: NodeId) -> bool {
+    new_plan
         .state
         .nodes
         .get(&node)
@@ -89,13 +89,13 @@ pub(super) fn can_build(wishes: &Wishes<'_>, node: NodeId) -> bool {
 }
 
 /// Chooses a node whose disk has room: the one with the fewest builds, then the fewest instances, then the lowest ID.
-fn assign(wishes: &Wishes<'_>, job: &JobRecord) -> Option<Action> {
-    let state = wishes.state;
+fn assign(new_plan: &PlanBuilder<'_>, job: &JobRecord) -> Option<Action> {
+    let state = new_plan.state;
     let application = state.applications.get(&job.job.application)?;
     let version = application.versions.get(&job.job.version_number)?;
     let runtime = version.spec.prepare.as_ref()?.runtime.as_ref();
     let node = state.builder_nodes(runtime).max_by_key(|node| {
-        let sighting = wishes.sightings.hearts.get(&node.node.id);
+        let sighting = new_plan.sightings.hearts.get(&node.node.id);
         let has_room = sighting
             .is_none_or(|sighting| sighting.report.load.has_room_for(version.source.size, 1));
         let order = (node.builds.len(), node.instances.len(), node.node.id);
@@ -109,18 +109,18 @@ fn assign(wishes: &Wishes<'_>, job: &JobRecord) -> Option<Action> {
 }
 
 pub(super) fn outcome(
-    wishes: &Wishes<'_>,
+    new_plan: &PlanBuilder<'_>,
     job: JobId,
     node: NodeId,
     is_release: bool,
 ) -> Option<Action> {
-    let report = &wishes.sightings.hearts.get(&node)?.report;
+    let report = &new_plan.sightings.hearts.get(&node)?.report;
     let mut builds = report.builds.iter();
     let build = builds.find(|build| build.job == job && build.is_release == is_release)?;
     match &build.state {
         BuildState::Running => None,
         BuildState::Succeeded { package } => {
-            wishes
+            new_plan
                 .state
                 .has_package(&package.digest)
                 .then(|| Action::FinishBuild {

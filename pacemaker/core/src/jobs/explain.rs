@@ -6,7 +6,7 @@ use common::instance::InstanceState;
 use common::job::{Job, JobFailure, JobKind, JobState, StepName};
 use common::time::Timestamp;
 
-use super::steps::Work;
+use super::steps::StepContext;
 use crate::instances::quoted;
 use crate::records::applications::{Application, Version};
 use crate::records::jobs::JobRecord;
@@ -111,7 +111,7 @@ impl State {
     /// What the step of a running job waits for.
     pub(crate) fn waits_of_job(&self, record: &JobRecord, sightings: &Sightings) -> Vec<String> {
         let waits = || {
-            let work = Work::of(self, record)?;
+            let work = StepContext::of(self, record)?;
             Some(work.step()?.waits(&work, sightings))
         };
         waits().unwrap_or_default()

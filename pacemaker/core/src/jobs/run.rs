@@ -19,6 +19,7 @@ use super::build::{can_build, outcome};
 use crate::action::Action;
 use crate::limits::{NAME_MAX_CHARACTERS, RUNS_PER_APPLICATION_MAX};
 use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::jobs::{JobRecord, Run};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
@@ -26,7 +27,6 @@ use crate::records::settings::Sealed;
 use crate::state::State;
 use crate::text::head;
 use crate::transition::Transition;
-use crate::wishes::Wishes;
 
 /// The time limit of a command.
 const LIFE: Span = Span::seconds(24 * 3600);
@@ -96,17 +96,17 @@ impl LogCommand for StartRun {
 }
 
 /// Plans the next action for an application's commands.
-pub(crate) fn plan_runs(wishes: &Wishes<'_>, application: &Application) -> Option<Action> {
+pub(crate) fn plan_runs(new_plan: &PlanBuilder<'_>, application: &Application) -> Option<Action> {
     application.runs.iter().find_map(|job| {
-        let record = wishes.state.jobs.get(job)?;
+        let record = new_plan.state.jobs.get(job)?;
         let node = record.builder?;
         let has_gone = match application.versions.get(&record.job.version_number) {
             None => Some("its version was removed while it was running"),
-            Some(_) if !can_build(wishes, node) => Some(LOST),
+            Some(_) if !can_build(new_plan, node) => Some(LOST),
             Some(_) => None,
         };
         match has_gone {
-            None => outcome(wishes, *job, node, false),
+            None => outcome(new_plan, *job, node, false),
             Some(why) => Some(Action::FailBuild {
                 job: *job,
                 node,

@@ -18,6 +18,7 @@ use common::job::{JobKind, JobState, StepName};
 use common::protocol::ProtocolVersion;
 
 use crate::action::Action;
+use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::instances::Instance;
 use crate::records::jobs::{FINAL_BACKUP_STEP, JobRecord};
@@ -25,37 +26,36 @@ use crate::records::outcome::{Rejection, stale};
 use crate::sightings::Sightings;
 use crate::state::State;
 use crate::transition::Transition;
-use crate::wishes::Wishes;
 
 pub(crate) use self::switch::switch_deadline;
 
 /// The meaning of a step. [`meaning`] finds it.
-pub(crate) trait Meaning: Sync {
+pub(crate) trait StepLogic: Sync {
     /// Begins the step.
     fn begin(&self, _change: &mut Transition<'_>, _target: VersionTarget) {}
 
     /// True if the state shows that the step is done.
-    fn is_met(&self, work: &Work<'_>) -> bool;
+    fn is_met(&self, work: &StepContext<'_>) -> bool;
 
     /// Makes the changes that follow when the step is done.
     fn end(&self, _change: &mut Transition<'_>, _target: VersionTarget) {}
 
     /// True if the step waits for routers, and the state allows it to end.
-    fn may_complete(&self, _work: &Work<'_>) -> bool {
+    fn may_complete(&self, _work: &StepContext<'_>) -> bool {
         false
     }
 
     /// True if the step needs nothing but that every router uses the table that it made.
-    fn is_heard(&self, _work: &Work<'_>, _wishes: &Wishes<'_>) -> bool {
+    fn is_heard(&self, _work: &StepContext<'_>, _wishes: &PlanBuilder<'_>) -> bool {
         true
     }
 
     /// What the step waits for, for people.
-    fn waits(&self, work: &Work<'_>, sightings: &Sightings) -> Vec<String>;
+    fn waits(&self, work: &StepContext<'_>, sightings: &Sightings) -> Vec<String>;
 }
 
 /// The meaning of a step in a job of this kind.
-fn meaning(kind: JobKind, step: StepName) -> &'static dyn Meaning {
+fn meaning(kind: JobKind, step: StepName) -> &'static dyn StepLogic {
     match (step, kind) {
         (StepName::Prepare, _) => &start::Prepare,
         (StepName::Release, _) => &start::Release,
@@ -70,25 +70,25 @@ fn meaning(kind: JobKind, step: StepName) -> &'static dyn Meaning {
         (StepName::Drain, _) => &switch::Drain,
         (StepName::Retire, _) => &switch::Retire,
         (StepName::Stop, _) => &stop::Stop,
-        (StepName::Deregister, JobKind::Delete) => &stop::Vanish,
+        (StepName::Deregister, JobKind::Delete) => &stop::AwaitRemoval,
         (StepName::Deregister, _) => &stop::Deregister,
         (StepName::Services, JobKind::Delete) => &services::Remove,
         (StepName::Services, _) => &services::Provide,
         (FINAL_BACKUP_STEP, JobKind::Delete) => &services::BackUp,
         (StepName::Run, _) => &run::Run,
-        (StepName::Source | StepName::Manifest | StepName::Package, _) => &Nothing,
+        (StepName::Source | StepName::Manifest | StepName::Package, _) => &NoOpStep,
     }
 }
 
 /// A step that only deployments of the first protocol version have, and that does nothing.
-struct Nothing;
+struct NoOpStep;
 
-impl Meaning for Nothing {
-    fn is_met(&self, _: &Work<'_>) -> bool {
+impl StepLogic for NoOpStep {
+    fn is_met(&self, _: &StepContext<'_>) -> bool {
         true
     }
 
-    fn waits(&self, _: &Work<'_>, _: &Sightings) -> Vec<String> {
+    fn waits(&self, _: &StepContext<'_>, _: &Sightings) -> Vec<String> {
         Vec::new()
     }
 }
@@ -168,14 +168,14 @@ pub(crate) fn with_release(version: &Version, steps: &[StepName]) -> Vec<StepNam
 
 /// A job with its application and version.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Work<'a> {
+pub(crate) struct StepContext<'a> {
     pub(crate) state: &'a State,
     pub(crate) application: &'a Application,
     pub(crate) version: &'a Version,
     pub(crate) record: &'a JobRecord,
 }
 
-impl<'a> Work<'a> {
+impl<'a> StepContext<'a> {
     pub(crate) fn of(state: &'a State, record: &'a JobRecord) -> Option<Self> {
         let application = state.applications.get(&record.job.application)?;
         let version = application.versions.get(&record.job.version_number)?;
@@ -188,7 +188,7 @@ impl<'a> Work<'a> {
     }
 
     /// The meaning of the current step.
-    pub(crate) fn step(&self) -> Option<&'static dyn Meaning> {
+    pub(crate) fn step(&self) -> Option<&'static dyn StepLogic> {
         Some(meaning(self.record.job.kind, self.record.step()?))
     }
 
@@ -203,13 +203,13 @@ impl<'a> Work<'a> {
 }
 
 /// Completes the current step of an application's job if the reports of routers allow it.
-pub(crate) fn plan_step(wishes: &Wishes<'_>, application: &Application) -> Option<Action> {
+pub(crate) fn plan_step(new_plan: &PlanBuilder<'_>, application: &Application) -> Option<Action> {
     let switch = application.switch?;
-    let work = Work::of(wishes.state, wishes.state.running_job(application)?)?;
+    let work = StepContext::of(new_plan.state, new_plan.state.running_job(application)?)?;
     let step = work.step()?;
-    let is_due = wishes.is_acknowledged(switch.generation)
+    let is_due = new_plan.is_acknowledged(switch.generation)
         && step.may_complete(&work)
-        && step.is_heard(&work, wishes);
+        && step.is_heard(&work, new_plan);
     is_due.then_some(Action::CompleteStep {
         job: work.record.job.id,
         step: work.record.step()?,
@@ -231,7 +231,9 @@ impl Transition<'_> {
             let step = meaning(kind, name);
             self.begin_step(job, name, step);
             self.hand_over(id);
-            let work = self.job_of(id).and_then(|job| Work::of(self.state, job));
+            let work = self
+                .job_of(id)
+                .and_then(|job| StepContext::of(self.state, job));
             if !work.is_some_and(|work| step.is_met(&work)) {
                 break;
             }
@@ -250,7 +252,7 @@ impl Transition<'_> {
             return Err(stale(format!("job {id} is not at that step")));
         }
         let step = meaning(record.job.kind, name);
-        if !Work::of(self.state, record).is_some_and(|work| step.may_complete(&work)) {
+        if !StepContext::of(self.state, record).is_some_and(|work| step.may_complete(&work)) {
             return Err(stale(format!("job {id} cannot complete that step yet")));
         }
         self.succeed_step(id, name, step);
@@ -263,7 +265,7 @@ impl Transition<'_> {
     }
 
     /// Marks a step as running, and begins it once.
-    fn begin_step(&mut self, id: JobId, name: StepName, step: &dyn Meaning) {
+    fn begin_step(&mut self, id: JobId, name: StepName, step: &dyn StepLogic) {
         let now = self.now();
         let Some(record) = self.job(id) else {
             return;
@@ -277,7 +279,7 @@ impl Transition<'_> {
         }
     }
 
-    fn succeed_step(&mut self, id: JobId, name: StepName, step: &dyn Meaning) {
+    fn succeed_step(&mut self, id: JobId, name: StepName, step: &dyn StepLogic) {
         let now = self.now();
         let Some(record) = self.job(id) else {
             return;

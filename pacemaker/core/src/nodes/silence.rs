@@ -13,12 +13,12 @@ use common::node::{NodeState, Role};
 use common::time::{Span, Timestamp};
 
 use crate::action::Action;
+use crate::plan_builder::PlanBuilder;
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Rejection, stale};
 use crate::sightings::Sightings;
 use crate::state::State;
 use crate::transition::Transition;
-use crate::wishes::Wishes;
 
 /// The number of TTLs for which answers to probes may replace reports. This is long enough for a network that briefly
 /// loses one direction, and short enough to give up a role that hangs on a machine that still answers.
@@ -70,38 +70,38 @@ impl Silences {
         self.queue.extend(at.map(|at| (at, node, role)));
     }
 
-    pub(crate) fn plan(&mut self, wishes: &mut Wishes<'_>) {
-        let overdue = self.overdue(wishes);
-        let ttl = wishes.state.settings().node_ttl;
+    pub(crate) fn plan(&mut self, new_plan: &mut PlanBuilder<'_>) {
+        let overdue = self.overdue(new_plan);
+        let ttl = new_plan.state.settings().node_ttl;
         for (id, role) in self.silent.union(&overdue) {
             let (id, role) = (*id, *role);
-            let Some(node) = wishes.state.nodes.get(&id) else {
+            let Some(node) = new_plan.state.nodes.get(&id) else {
                 continue;
             };
             if overdue.contains(&(id, role)) {
-                wishes.busy_nodes.insert(id);
-                let applications = instances_applications(wishes.state, node);
-                wishes.busy_applications.extend(applications);
-                wishes.wish(Action::MarkSilent { node: id, role });
-            } else if last_report(wishes.sightings, id, role)
-                .is_some_and(|at| wishes.now < at.after(ttl))
+                new_plan.busy_nodes.insert(id);
+                let applications = instances_applications(new_plan.state, node);
+                new_plan.busy_applications.extend(applications);
+                new_plan.add(Action::MarkSilent { node: id, role });
+            } else if last_report(new_plan.sightings, id, role)
+                .is_some_and(|at| new_plan.now < at.after(ttl))
             {
-                wishes.busy_nodes.insert(id);
-                wishes.wish(Action::MarkHeard { node: id, role });
+                new_plan.busy_nodes.insert(id);
+                new_plan.add(Action::MarkHeard { node: id, role });
             }
         }
     }
 
     /// The roles that have become silent but are not marked as such. Afterwards, the time at the front of the queue is
     /// correct.
-    fn overdue(&mut self, wishes: &Wishes<'_>) -> BTreeSet<(NodeId, Role)> {
-        let ttl = wishes.state.settings().node_ttl;
+    fn overdue(&mut self, new_plan: &PlanBuilder<'_>) -> BTreeSet<(NodeId, Role)> {
+        let ttl = new_plan.state.settings().node_ttl;
         let mut overdue = BTreeMap::new();
         while let Some((at, id, role)) = self.queue.first().copied() {
-            let node = wishes.state.nodes.get(&id);
-            let right = node.map(|node| silent_at(wishes.sightings, node, role, ttl));
+            let node = new_plan.state.nodes.get(&id);
+            let right = node.map(|node| silent_at(new_plan.sightings, node, role, ttl));
             match right {
-                Some(right) if right <= wishes.now => {
+                Some(right) if right <= new_plan.now => {
                     self.queue.pop_first();
                     overdue.insert((id, role), at);
                 }

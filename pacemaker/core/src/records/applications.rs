@@ -22,7 +22,7 @@ use crate::records::backups::Backups;
 use crate::records::cluster::Counters;
 use crate::records::crons::CronRecord;
 use crate::records::repositories::Repository;
-use crate::records::services::{Rotation, Serves};
+use crate::records::services::{Rotation, ServiceReference};
 use crate::records::settings::Value;
 use crate::records::upgrades::{OldServerData, Upgrade};
 
@@ -101,7 +101,7 @@ pub struct Application {
     pub repository: Option<Box<Repository>>,
     /// The service that it is the managed server of, if it is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub serves: Option<Serves>,
+    pub serves: Option<ServiceReference>,
     /// The upgrade of this managed server that is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<Box<Upgrade>>,
@@ -125,7 +125,7 @@ pub struct Application {
     pub detached: BTreeMap<ServiceName, VersionNumber>,
     /// Services of other applications that it uses, by their names in this application.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub borrowed: BTreeMap<ServiceName, Serves>,
+    pub borrowed: BTreeMap<ServiceName, ServiceReference>,
     /// Services that are being removed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub going: Vec<ServiceSpec>,

@@ -32,7 +32,7 @@ pub struct Instance {
     /// The last change by an action. An action that was planned against another generation is stale.
     pub generation: Generation,
     /// The last report about it.
-    pub seen: Seen,
+    pub seen: ObservedState,
     /// When the state last changed.
     pub since: Timestamp,
     /// Whether routers may send requests to it.
@@ -76,7 +76,7 @@ impl Instance {
 
 /// The last reports of its heart and of routers about an instance.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Seen {
+pub struct ObservedState {
     /// The reported state.
     pub state: InstanceState,
     /// Its port.
@@ -95,7 +95,7 @@ pub struct Seen {
     pub unready: Option<String>,
 }
 
-impl From<&InstanceReport> for Seen {
+impl From<&InstanceReport> for ObservedState {
     fn from(report: &InstanceReport) -> Self {
         Self {
             state: report.state,

@@ -36,7 +36,7 @@ pub type Offers = BTreeMap<PluginName, Offer>;
 
 /// A service of an application, which a server is for, or which another application also uses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Serves {
+pub struct ServiceReference {
     /// The application that owns the service.
     pub application: ApplicationId,
     /// The service.

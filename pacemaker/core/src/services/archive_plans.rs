@@ -6,7 +6,7 @@ use common::protocol::ProtocolVersion;
 use common::time::{Span, Timestamp};
 
 use super::archives::{bytes_on_pacemakers, exceeds_limits};
-use super::servers::Standing;
+use super::servers::ServerState;
 use crate::limits::{ARCHIVE_FILES_MAX, ARCHIVE_MAX_BYTES, RECOVERY_WINDOW};
 use crate::records::applications::Application;
 use crate::records::archives::Archive;
@@ -75,7 +75,7 @@ impl State {
         let mut versions = server.versions.values();
         let is_settled = versions.any(|version| now.since(version.created) >= FIRST_BASE_AFTER)
             || backups.is_some_and(|one| one.plan.is_some() || !one.archive.is_blank());
-        let is_running = matches!(self.standing(application, service), Standing::Running { .. })
+        let is_running = matches!(self.standing(application, service), ServerState::Running { .. })
             && server.data_node.is_some_and(|node| !self.is_silent(node))
             && !self.is_moving(owner, service)
             // The empty server that replaces a lost one must not displace the archive.

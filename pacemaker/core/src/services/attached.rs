@@ -14,7 +14,7 @@ use crate::limits::APPLICATIONS_MAX;
 use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
-use crate::records::services::Serves;
+use crate::records::services::ServiceReference;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -102,7 +102,7 @@ pub struct AttachService {
     pub service: Option<ServiceSpec>,
     /// The service of another application, if it is not this one's own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub of: Option<Serves>,
+    pub of: Option<ServiceReference>,
 }
 
 impl LogCommand for AttachService {
@@ -282,7 +282,11 @@ impl State {
     }
 
     /// Refuses a service for which the other application itself has no credentials.
-    fn check_origin(&self, application: &Application, origin: &Serves) -> Result<(), Rejection> {
+    fn check_origin(
+        &self,
+        application: &Application,
+        origin: &ServiceReference,
+    ) -> Result<(), Rejection> {
         let other = self.find_application(origin.application)?;
         check_service(other, &origin.service)?;
         let refuse = |why: &str| {
@@ -312,7 +316,7 @@ impl State {
 
     /// The credentials of a service in the application that owns it.
     #[must_use]
-    pub fn told_of(&self, origin: &Serves) -> Option<&Hidden<Value>> {
+    pub fn told_of(&self, origin: &ServiceReference) -> Option<&Hidden<Value>> {
         let application = self.applications.get(&origin.application)?;
         let credentials = application.current_version()?.credentials.as_ref()?;
         credentials.get(origin.service.as_str())
@@ -341,7 +345,7 @@ impl State {
     pub(super) fn borrowers(
         &self,
         id: ApplicationId,
-    ) -> impl Iterator<Item = (&Application, &Serves)> {
+    ) -> impl Iterator<Item = (&Application, &ServiceReference)> {
         let applications = self.borrowers.iter();
         let applications = applications.filter_map(|id| self.applications.get(id));
         let all = applications.flat_map(|one| one.borrowed.iter().map(move |each| (one, each)));

@@ -20,7 +20,7 @@ use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupLocation, BackupOrder};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject, stale};
-use crate::records::services::Serves;
+use crate::records::services::ServiceReference;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -46,7 +46,7 @@ pub struct OrderBackup {
     pub task: BackupTask,
     /// The service that the backup belongs to, if it is another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub of: Option<Serves>,
+    pub of: Option<ServiceReference>,
 }
 
 /// The actions on the data of a service.
@@ -259,7 +259,7 @@ impl State {
         &self,
         application: &Application,
         service: &ServiceName,
-        of: &Serves,
+        of: &ServiceReference,
         number: Option<u64>,
     ) -> Result<Backup, Rejection> {
         let other = self.find_application(of.application)?;

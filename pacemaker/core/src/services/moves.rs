@@ -32,7 +32,7 @@ use crate::transition::Transition;
 
 /// The state of an application on the node that its files moved to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Arrival {
+pub enum MoveProgress {
     /// It runs.
     Running,
     /// It may run soon.
@@ -183,31 +183,31 @@ impl State {
     /// The state of an application on the node that its files moved to. Once a part of it runs, it has arrived,
     /// because that part may already have changed the files.
     #[must_use]
-    pub fn arrival(&self, application: ApplicationId) -> Arrival {
+    pub fn arrival(&self, application: ApplicationId) -> MoveProgress {
         let application = self.applications.get(&application);
         let Some((application, version)) =
             application.and_then(|one| Some((one, one.current_version()?)))
         else {
-            return Arrival::Running;
+            return MoveProgress::Running;
         };
         if stands(self, application, version.number, Level::Healthy) {
-            return Arrival::Running;
+            return MoveProgress::Running;
         }
         let instances = self.instances_of(version).filter(|one| one.assigned);
         let instances: Vec<&Instance> = instances.collect();
         let Some(failing) = instances.iter().find(|one| is_worn(one)) else {
-            return Arrival::Starting;
+            return MoveProgress::Starting;
         };
         if instances
             .iter()
             .any(|one| one.seen.state == InstanceState::Running)
         {
-            return Arrival::Running;
+            return MoveProgress::Running;
         }
         let failure = failing.seen.failure.as_ref();
         let why = failure.map_or("it keeps exiting", |failure| &failure.message);
         let node = self.node_in_words(failing.node);
-        Arrival::Failed(format!(
+        MoveProgress::Failed(format!(
             "`{}` does not start on {node}: {why}",
             application.name
         ))
@@ -279,7 +279,7 @@ impl NoteBackup {
         }
         // A running application may have changed the files.
         let stays = moves.has_arrived
-            && (change.state.arrival(id) == Arrival::Running
+            && (change.state.arrival(id) == MoveProgress::Running
                 || !change.state.nodes.contains_key(&moves.from));
         let back = (moves.has_arrived && !stays).then(|| {
             format!(

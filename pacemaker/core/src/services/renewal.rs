@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::backups::check_service;
-use super::{Source, Standing};
+use super::{ServerState, Source};
 use crate::applications::check_idle;
 use crate::jobs::{switching_steps, with_release};
 use crate::log_command::{AuditNote, Feature, LogCommand};
@@ -172,7 +172,8 @@ impl State {
                 is.is_some() && is != told.map(essence)
             }
             Source::Own(_) => {
-                let Standing::Running { address, port } = self.standing(id, &service.name) else {
+                let ServerState::Running { address, port } = self.standing(id, &service.name)
+                else {
                     return false;
                 };
                 let told = |key: &str| told.and_then(|told| told.reveal().get(key));

@@ -1,7 +1,7 @@
 //! Data that a restore or an import replaced. It stays next to the live data for a week, as one more backup.
 //!
 //! ```text
-//! NoteBackup ─► kept until `expires` ─► DeleteBackup ─► discarded ─► the leader deletes the data ─► NoteChore
+//! NoteBackup ─► kept until `expires` ─► DeleteBackup ─► discarded ─► the leader deletes the data ─► RecordCleanup
 //! ```
 //! Nothing is deleted from a server before the state records the deletion.
 

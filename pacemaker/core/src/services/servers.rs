@@ -35,7 +35,7 @@ use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::nodes::check_offered;
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
-use crate::records::services::{Offer, Serves};
+use crate::records::services::{Offer, ServiceReference};
 use crate::records::settings::{Sealed, Value};
 use crate::state::State;
 use crate::transition::Transition;
@@ -64,14 +64,14 @@ pub enum Source {
     /// A managed server.
     Own(&'static Server),
     /// Another application's service.
-    Borrowed(Serves),
+    Borrowed(ServiceReference),
     /// A server whose offer was withdrawn.
     Gone,
 }
 
 /// The state of a managed server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum ServerState {
     /// It does not exist.
     Absent,
     /// It accepts connections.
@@ -144,7 +144,7 @@ impl LogCommand for MakeServer {
         check_offered(state, &spec)?;
         state.check_instances(1)?;
         let mut application = known.cloned().unwrap_or_else(|| Application {
-            serves: Some(Serves {
+            serves: Some(ServiceReference {
                 application: self.application,
                 service: self.service.clone(),
             }),
@@ -255,12 +255,12 @@ impl State {
 
     /// The state of a service's managed server.
     #[must_use]
-    pub fn standing(&self, application: ApplicationId, service: &ServiceName) -> Standing {
+    pub fn standing(&self, application: ApplicationId, service: &ServiceName) -> ServerState {
         let Some(server) = self.server_of(application, service) else {
-            return Standing::Absent;
+            return ServerState::Absent;
         };
         if let Some(why) = self.barrier_to(application, service) {
-            return Standing::Waiting(format!("its data is missing: {why}"));
+            return ServerState::Waiting(format!("its data is missing: {why}"));
         }
         let name = &server.name;
         let versions = server.versions.values();
@@ -271,7 +271,7 @@ impl State {
                 && let Some((brief, port)) = brief.zip(instance.seen.port)
             {
                 let address = brief.address;
-                return Standing::Running { address, port };
+                return ServerState::Running { address, port };
             }
             failure = failure.or(instance.seen.failure.as_ref());
         }
@@ -279,11 +279,11 @@ impl State {
             let jobs = self.jobs(Some(server.id), None, 1);
             let failure = jobs.first().and_then(|job| job.failure.as_ref());
             let why = failure.map_or("the reason is unknown", |failure| &failure.message);
-            return Standing::Failed(format!(
+            return ServerState::Failed(format!(
                 "its server could not be started: {why} (`pm logs {name}` has its output)"
             ));
         }
-        Standing::Waiting(match failure {
+        ServerState::Waiting(match failure {
             Some(failure) => format!(
                 "its server is not running: {} (`pm logs {name}` has its output)",
                 failure.message

@@ -20,7 +20,7 @@ use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::Backups;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject, stale};
-use crate::records::services::Serves;
+use crate::records::services::ServiceReference;
 use crate::records::upgrades::{MajorVersions, OldServerData, Upgrade, UpgradeStep};
 use crate::state::State;
 use crate::text::head;
@@ -176,7 +176,11 @@ impl LogCommand for NoteUpgrade {
 impl Transition<'_> {
     /// Orders an ordinary backup. Going back needs none, because it changes no data, and must also work if the server
     /// does not run.
-    fn back_up_first(&mut self, serves: &Serves, upgrade: &mut Upgrade) -> Result<(), String> {
+    fn back_up_first(
+        &mut self,
+        serves: &ServiceReference,
+        upgrade: &mut Upgrade,
+    ) -> Result<(), String> {
         if upgrade.undoes.is_some() {
             upgrade.step = UpgradeStep::Switch;
             return Ok(());
@@ -257,20 +261,20 @@ impl Application {
 impl State {
     /// The upgrade of a server that is in progress, with the server's service.
     #[must_use]
-    pub fn upgrade_of(&self, server: ApplicationId) -> Option<(&Serves, &Upgrade)> {
+    pub fn upgrade_of(&self, server: ApplicationId) -> Option<(&ServiceReference, &Upgrade)> {
         let server = self.applications.get(&server)?;
         server.serves.as_ref().zip(server.upgrade.as_deref())
     }
 
     /// True while a backup, a restore or an import needs the server of a service.
     #[must_use]
-    pub fn has_order(&self, serves: &Serves) -> bool {
+    pub fn has_order(&self, serves: &ServiceReference) -> bool {
         let backups = self.backups_of(serves.application, &serves.service);
         backups.is_some_and(|backups| backups.wanted.is_some())
     }
 
     /// Why a service has no backup after this one. None if it has.
-    fn failure_of_backup(&self, serves: &Serves, last: u64) -> Option<String> {
+    fn failure_of_backup(&self, serves: &ServiceReference, last: u64) -> Option<String> {
         let backups = self.backups_of(serves.application, &serves.service);
         if backups.is_some_and(|backups| backups.last > last) {
             return None;

@@ -16,7 +16,7 @@ async fn upload_in_parts_becomes_one_package() {
 
     assert_eq!(
         put(&store, &digest, 0, 12, &[b"hel", b"lo"]).await.unwrap(),
-        Received::Part(5)
+        UploadProgress::Part(5)
     );
     assert_eq!(store.partial_size(&digest).await.unwrap(), 5);
     let wrong = put(&store, &digest, 3, 12, &[b"lo, world"])
@@ -25,7 +25,7 @@ async fn upload_in_parts_becomes_one_package() {
     assert!(matches!(wrong, ReceiveError::Offset(5)));
     assert_eq!(
         put(&store, &digest, 5, 12, &[b", world"]).await.unwrap(),
-        Received::Whole
+        UploadProgress::Whole
     );
 
     store.make_durable(&digest).await.unwrap();
@@ -34,7 +34,7 @@ async fn upload_in_parts_becomes_one_package() {
         put(&store, &digest, 0, 12, &[b"hello, world"])
             .await
             .unwrap(),
-        Received::Already
+        UploadProgress::Already
     );
     assert_eq!(names(&directory, PARTIAL), Vec::<String>::new());
     assert!(store.holds(&digest));
@@ -67,7 +67,7 @@ async fn broken_upload_keeps_what_arrived() {
     assert!(matches!(error, ReceiveError::BrokenOff { length: 3 }));
     assert_eq!(
         put(&store, &digest, 3, 6, &[b"def"]).await.unwrap(),
-        Received::Whole
+        UploadProgress::Whole
     );
 }
 
@@ -194,7 +194,7 @@ async fn put(
     offset: u64,
     total: u64,
     pieces: &[&[u8]],
-) -> Result<Received, ReceiveError> {
+) -> Result<UploadProgress, ReceiveError> {
     let pieces: Vec<Result<Bytes, Infallible>> = pieces
         .iter()
         .map(|piece| Ok(Bytes::copy_from_slice(piece)))

@@ -11,7 +11,7 @@ use futures_util::{Stream, StreamExt as _, stream};
 
 use super::{PARTIAL, ReceiveError, Store};
 use crate::blobs::disk::blocking;
-use crate::blobs::room;
+use crate::blobs::disk_space;
 use crate::random::random_key;
 
 /// The final length is unknown, so the free space is checked again after this many bytes.
@@ -75,7 +75,7 @@ impl UnnamedFile {
         self.length += piece.len() as u64;
         if self.length > self.checked {
             let inner = &self.store.inner;
-            room::check(&inner.directory, "backup", LOOK_BYTES)?;
+            disk_space::check(&inner.directory, "backup", LOOK_BYTES)?;
             self.checked = self.length + LOOK_BYTES;
         }
         self.file.write_all(piece)?;

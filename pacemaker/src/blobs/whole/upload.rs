@@ -8,7 +8,7 @@ use host::sync_directory;
 use tokio::sync::OwnedMutexGuard;
 
 use super::{Incoming, READ_BYTES, ReceiveError, Store};
-use crate::blobs::{disk, room};
+use crate::blobs::{disk, disk_space};
 
 /// An upload with an open file. All methods block.
 #[derive(Debug)]
@@ -55,7 +55,7 @@ impl Upload {
         };
         let inner = &upload.store.inner;
         let needed = total.saturating_sub(length);
-        let checked = room::check(&inner.directory, inner.kind.name, needed);
+        let checked = disk_space::check(&inner.directory, inner.kind.name, needed);
         upload.or_remove(checked.map_err(ReceiveError::from))?;
         Ok(upload)
     }

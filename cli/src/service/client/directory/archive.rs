@@ -75,7 +75,7 @@ pub(super) fn pack(
         command.arg(option("--directory=", &part.directory));
         command.arg(&part.name);
     }
-    let mut running = Running::start(command.stdin(Stdio::null()).stdout(Stdio::piped()))?;
+    let mut running = TarProcess::start(command.stdin(Stdio::null()).stdout(Stdio::piped()))?;
     let unwritten = |error: io::Error| failed(format!("could not write the archive: {error}"));
     let mut packed = GzEncoder::new(output, Compression::default());
     if let Some(mut archive) = running.child.stdout.take() {
@@ -105,7 +105,7 @@ pub(super) fn unpack(input: impl Read, directory: &Path) -> Result<(), CommandEr
     let mut command = tar();
     command.args(["--extract", "--preserve-permissions", "--file=-"]);
     command.arg(option("--directory=", directory));
-    let mut running = Running::start(command.stdin(Stdio::piped()).stdout(Stdio::null()))?;
+    let mut running = TarProcess::start(command.stdin(Stdio::piped()).stdout(Stdio::null()))?;
     let mut pipe = running.child.stdin.take();
     let disk = File::open(directory).map_err(unread)?;
     let (mut piece, mut zeros) = (vec![0; PIECE_BYTES], 0);
@@ -158,12 +158,12 @@ fn check_room(disk: &File) -> Result<(), CommandError> {
 }
 
 /// A running `tar`. Dropping this kills it.
-struct Running {
+struct TarProcess {
     child: Child,
     said: Option<JoinHandle<VecDeque<String>>>,
 }
 
-impl Running {
+impl TarProcess {
     fn start(command: &mut Command) -> Result<Self, CommandError> {
         let started = command.stderr(Stdio::piped()).spawn();
         let mut child = started.map_err(|error| failed(format!("could not start tar: {error}")))?;
@@ -193,7 +193,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for TarProcess {
     fn drop(&mut self) {
         // Fails if it has already ended.
         let ended = self.child.kill().and_then(|()| self.child.wait());

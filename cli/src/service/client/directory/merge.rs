@@ -15,7 +15,7 @@ use crate::service::client::failed;
 /// their modes and their other files.
 pub(super) fn merge(new: &Path, live: &Path, aside: &Path) -> Result<(), CommandError> {
     let names = names_to_move(new, live)?;
-    let mut moved = Moved::default();
+    let mut moved = MovedPaths::default();
     for (number, name) in names.iter().enumerate() {
         let place = aside.join(number.to_string());
         if let Err(error) = moved.replace(&new.join(name), &live.join(name), &place) {
@@ -52,9 +52,9 @@ fn names_to_move(new: &Path, live: &Path) -> Result<Vec<PathBuf>, CommandError> 
 
 /// The paths that were moved: the new and the old one.
 #[derive(Default)]
-struct Moved(Vec<(PathBuf, PathBuf)>);
+struct MovedPaths(Vec<(PathBuf, PathBuf)>);
 
-impl Moved {
+impl MovedPaths {
     fn replace(&mut self, from: &Path, to: &Path, aside: &Path) -> io::Result<()> {
         if is_database(from) {
             // SQLite would apply the old transactions to the new database.

@@ -354,9 +354,9 @@ mod tests {
     use super::*;
 
     /// A reader that returns only a few bytes at once.
-    struct Slow<'a>(&'a [u8], usize);
+    struct SlowReader<'a>(&'a [u8], usize);
 
-    impl Read for Slow<'_> {
+    impl Read for SlowReader<'_> {
         fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
             let length = self.1.min(buffer.len());
             self.0.read(&mut buffer[..length])
@@ -365,7 +365,7 @@ mod tests {
 
     /// Statements, rows and commands, each as text.
     fn pieces(dialect: Dialect, text: &str) -> Vec<String> {
-        let mut script = Script::new(dialect, Slow(text.as_bytes(), 7));
+        let mut script = Script::new(dialect, SlowReader(text.as_bytes(), 7));
         let mut pieces = Vec::new();
         let mut whole = String::new();
         while let Some(piece) = script.next().unwrap() {

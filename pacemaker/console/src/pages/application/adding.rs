@@ -10,9 +10,9 @@ use http::StatusCode;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::{Shown, watch};
-use crate::ask::{PageResult, Refusal, Visitor};
-use crate::page::Next;
+use super::{ApplicationPage, watch};
+use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::page::FormResponse;
 
 /// The services that need no offer, or are offered under their own name, with their titles.
 fn usual() -> impl Iterator<Item = (&'static str, &'static str)> {
@@ -22,7 +22,7 @@ fn usual() -> impl Iterator<Item = (&'static str, &'static str)> {
 }
 
 /// The forms that add a service.
-pub(super) async fn forms(visitor: &Visitor, shown: &Shown) -> PageResult<Markup> {
+pub(super) async fn forms(visitor: &Visitor, shown: &ApplicationPage) -> PageResult<Markup> {
     let all = ApplicationFilter::default();
     let (offers, applications) = tokio::join!(
         visitor.get(&offers::LIST, (), &NoQuery {}),
@@ -98,7 +98,7 @@ pub(super) async fn create(
     visitor: Visitor,
     id: ApplicationId,
     new: NewService,
-) -> PageResult<Next> {
+) -> PageResult<FormResponse> {
     let plugin = PluginName::parse(new.plugin.trim());
     let request = AttachRequest {
         plugin: Some(plugin.map_err(|error| wrong(error.to_string()))?),
@@ -113,7 +113,7 @@ pub(super) async fn share(
     visitor: Visitor,
     id: ApplicationId,
     shared: SharedService,
-) -> PageResult<Next> {
+) -> PageResult<FormResponse> {
     let odd = || wrong("Choose a service from the list.");
     let (application, name) = shared.of.split_once('/').ok_or_else(odd)?;
     let request = AttachRequest {

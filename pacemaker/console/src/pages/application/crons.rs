@@ -10,12 +10,12 @@ use common::api::{CronRequest, CronRunState, CronRunView, CronView, NoQuery};
 use common::id::{ApplicationId, RunId};
 use maud::{Markup, html};
 
-use super::Shown;
+use super::ApplicationPage;
 use crate::Console;
-use crate::ask::{PageResult, Visitor};
+use crate::api_calls::{PageResult, Visitor};
+use crate::labels::{Tone, state, time, took, word};
 use crate::output::{Lines, viewer};
-use crate::page::{Next, Page, form, go, page, sentence};
-use crate::words::{Tone, state, time, took, word};
+use crate::page::{FormResponse, Page, form, go, page, sentence};
 
 /// The number of runs to list.
 const RUNS_SHOWN: u64 = 50;
@@ -35,7 +35,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         ..RunFilter::default()
     };
     let (shown, crons, runs) = tokio::join!(
-        Shown::of(&visitor, id),
+        ApplicationPage::of(&visitor, id),
         visitor.get(&LIST, id, &NoQuery {}),
         visitor.get(&RUNS, id, &filter),
     );
@@ -65,7 +65,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     ))
 }
 
-fn row(shown: &Shown, cron: &CronView) -> Markup {
+fn row(shown: &ApplicationPage, cron: &CronView) -> Markup {
     let button = |action: &str, label: &str| {
         html! {
             form method="post" action=(shown.path(&format!("/crons/{action}"))) {
@@ -111,7 +111,7 @@ async fn show_run(
 ) -> PageResult<Page> {
     let whole = RunLogQuery::default();
     let (shown, run, log) = tokio::join!(
-        Shown::of(&visitor, id),
+        ApplicationPage::of(&visitor, id),
         visitor.get(&RUN, number, &NoQuery {}),
         visitor.log(&RUN_LOG, number, &whole),
     );
@@ -146,17 +146,25 @@ async fn show_run(
     ))
 }
 
-async fn run(visitor: Visitor, id: ApplicationId, cron: CronRequest) -> PageResult<Next> {
+async fn run(visitor: Visitor, id: ApplicationId, cron: CronRequest) -> PageResult<FormResponse> {
     let run = visitor.change(&START, id, &cron).await?;
     go(format!("/apps/{id}/runs/{}", run.id))
 }
 
-async fn suspend(visitor: Visitor, id: ApplicationId, cron: CronRequest) -> PageResult<Next> {
+async fn suspend(
+    visitor: Visitor,
+    id: ApplicationId,
+    cron: CronRequest,
+) -> PageResult<FormResponse> {
     visitor.change(&SUSPEND, id, &cron).await?;
     go(format!("/apps/{id}/crons"))
 }
 
-async fn resume(visitor: Visitor, id: ApplicationId, cron: CronRequest) -> PageResult<Next> {
+async fn resume(
+    visitor: Visitor,
+    id: ApplicationId,
+    cron: CronRequest,
+) -> PageResult<FormResponse> {
     visitor.change(&RESUME, id, &cron).await?;
     go(format!("/apps/{id}/crons"))
 }

@@ -14,11 +14,11 @@ use pacemaker_client::hostname;
 use pacemaker_client::tls::wall_clock;
 use serde::Deserialize;
 
-use super::Shown;
+use super::ApplicationPage;
 use crate::Console;
-use crate::ask::{PageResult, Refusal, Visitor};
-use crate::page::{Next, Page, ask, form, go, page, sentence};
-use crate::words::{Tone, state, time};
+use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::labels::{Tone, state, time};
+use crate::page::{FormResponse, Page, ask, form, go, page, sentence};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -28,8 +28,10 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
-    let (shown, domains) =
-        tokio::join!(Shown::of(&visitor, id), visitor.get(&LIST, id, &NoQuery {}));
+    let (shown, domains) = tokio::join!(
+        ApplicationPage::of(&visitor, id),
+        visitor.get(&LIST, id, &NoQuery {})
+    );
     let (shown, domains) = (shown?, domains?);
     let page = shown.page("/domains").live(
         "domains",
@@ -56,7 +58,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     }))
 }
 
-fn row(shown: &Shown, domain: &DomainView) -> Markup {
+fn row(shown: &ApplicationPage, domain: &DomainView) -> Markup {
     let one = |action: &str, button: Markup| {
         let question = format!("Remove {}? Requests to it will fail.", domain.name);
         html! {
@@ -117,16 +119,16 @@ async fn to_all(Path(id): Path<ApplicationId>) -> Redirect {
     Redirect::to(&format!("/apps/{id}/domains"))
 }
 
-async fn add(visitor: Visitor, id: ApplicationId, named: DomainForm) -> PageResult<Next> {
+async fn add(visitor: Visitor, id: ApplicationId, named: DomainForm) -> PageResult<FormResponse> {
     let domain = named.pattern()?;
     let request = AddDomain::default();
     visitor.change(&ADD, (id, domain), &request).await?;
     check(visitor, id, named).await
 }
 
-async fn check(visitor: Visitor, id: ApplicationId, named: DomainForm) -> PageResult<Next> {
+async fn check(visitor: Visitor, id: ApplicationId, named: DomainForm) -> PageResult<FormResponse> {
     let domain = named.pattern()?;
-    let shown = Shown::of(&visitor, id).await?;
+    let shown = ApplicationPage::of(&visitor, id).await?;
     let checked = visitor.change(&CHECK, (id, domain.clone()), &()).await?;
     let page = shown.page("/domains").still(html! {
         h2 { (domain) }
@@ -142,10 +144,14 @@ async fn check(visitor: Visitor, id: ApplicationId, named: DomainForm) -> PageRe
             button { "Check again" } " " a .button href=(shown.path("/domains")) { "All domains" }
         }
     });
-    Ok(Next::Show(Box::new(page)))
+    Ok(FormResponse::Show(Box::new(page)))
 }
 
-async fn remove(visitor: Visitor, id: ApplicationId, named: DomainForm) -> PageResult<Next> {
+async fn remove(
+    visitor: Visitor,
+    id: ApplicationId,
+    named: DomainForm,
+) -> PageResult<FormResponse> {
     visitor.change(&REMOVE, (id, named.pattern()?), &()).await?;
     go(format!("/apps/{id}/domains"))
 }

@@ -17,8 +17,8 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http::StatusCode;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 
-use super::Shown;
-use crate::ask::{PageResult, Refusal, Visitor};
+use super::ApplicationPage;
+use crate::api_calls::{PageResult, Refusal, Visitor};
 
 /// The program inside an application that runs the clients of services.
 const PM: &str = "/run/paasmaker/pm";
@@ -50,7 +50,7 @@ async fn export(
     id: ApplicationId,
     service: &ServiceName,
 ) -> PageResult<(String, Pieces)> {
-    let view = Shown::of(visitor, id).await?.view;
+    let view = ApplicationPage::of(visitor, id).await?.view;
     let found = view.services.iter().find(|one| one.name == *service);
     let kind = found.and_then(|service| service.kind.as_ref());
     let kind = kind.map_or("", |kind| kind.as_str());

@@ -14,9 +14,9 @@ use http::HeaderMap;
 use maud::{Markup, html};
 use tokio::time::timeout;
 
-use super::Shown;
+use super::ApplicationPage;
 use crate::Console;
-use crate::ask::{PageResult, SOON, Visitor};
+use crate::api_calls::{PageResult, SOON, Visitor};
 use crate::follow::{self, Filter, Positions, Resume, Source};
 use crate::output::{Lines, viewer};
 use crate::page::{Page, page, sentence};
@@ -41,7 +41,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, filter: Filter) -> PageResult<Page> {
-    let shown = Shown::of(&visitor, id).await?;
+    let shown = ApplicationPage::of(&visitor, id).await?;
     let page = shown.page("/logs");
     if visitor.is_watching() {
         // New lines come through another stream.
@@ -88,7 +88,7 @@ async fn show(visitor: Visitor, id: ApplicationId, filter: Filter) -> PageResult
         .still(viewer(&lines, Some(&url), empty)))
 }
 
-fn fields(shown: &Shown, filter: &Filter) -> Markup {
+fn fields(shown: &ApplicationPage, filter: &Filter) -> Markup {
     let all = follow::sources(&shown.view, true);
     let mut types: Vec<&str> = all.iter().map(|one| one.instance_type.as_str()).collect();
     types.sort_unstable();

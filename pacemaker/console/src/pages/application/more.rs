@@ -13,11 +13,11 @@ use http::StatusCode;
 use maud::html;
 use serde::Deserialize;
 
-use super::{Shown, watch};
+use super::{ApplicationPage, watch};
 use crate::Console;
-use crate::ask::{PageResult, Refusal, Visitor};
-use crate::page::{Next, Page, form, go, page};
-use crate::words::current;
+use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::labels::current;
+use crate::page::{FormResponse, Page, form, go, page};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -29,7 +29,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
     let (shown, workspaces) = tokio::join!(
-        Shown::of(&visitor, id),
+        ApplicationPage::of(&visitor, id),
         visitor.get(&workspaces::LIST, (), &NoQuery {}),
     );
     let (shown, workspaces) = (shown?, workspaces?);
@@ -84,7 +84,7 @@ struct Command {
     instance_type: InstanceTypeName,
 }
 
-async fn run(visitor: Visitor, id: ApplicationId, asked: Command) -> PageResult<Next> {
+async fn run(visitor: Visitor, id: ApplicationId, asked: Command) -> PageResult<FormResponse> {
     let command = common::launch::words(&asked.command).map_err(|error| {
         Refusal::new(
             StatusCode::UNPROCESSABLE_ENTITY,
@@ -99,17 +99,25 @@ async fn run(visitor: Visitor, id: ApplicationId, asked: Command) -> PageResult<
     watch(&visitor.change(&START, id, &request).await?)
 }
 
-async fn copy(visitor: Visitor, id: ApplicationId, request: CopyRequest) -> PageResult<Next> {
+async fn copy(
+    visitor: Visitor,
+    id: ApplicationId,
+    request: CopyRequest,
+) -> PageResult<FormResponse> {
     watch(&visitor.change(&COPY, id, &request).await?)
 }
 
 #[derive(Deserialize)]
-struct Confirmed {
+struct DeleteForm {
     name: String,
 }
 
-async fn delete(visitor: Visitor, id: ApplicationId, confirmed: Confirmed) -> PageResult<Next> {
-    let shown = Shown::of(&visitor, id).await?;
+async fn delete(
+    visitor: Visitor,
+    id: ApplicationId,
+    confirmed: DeleteForm,
+) -> PageResult<FormResponse> {
+    let shown = ApplicationPage::of(&visitor, id).await?;
     if !confirmed.name.trim().eq_ignore_ascii_case(&shown.view.name) {
         return Err(Refusal::new(
             StatusCode::CONFLICT,

@@ -18,15 +18,15 @@ use common::job::JobState;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::{Shown, watch};
+use super::{ApplicationPage, watch};
 use crate::Console;
-use crate::ask::{PageResult, Visitor};
+use crate::api_calls::{PageResult, Visitor};
 use crate::graph::{Line, graph};
-use crate::page::{NOTHING, Next, Page, ask, form, go, page, sentence};
-use crate::words::{
+use crate::labels::{
     Tone, bytes, count_running, counted, current, latency, milli, missing, standing, state, time,
     word,
 };
+use crate::page::{FormResponse, NOTHING, Page, ask, form, go, page, sentence};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -86,7 +86,7 @@ async fn show(visitor: Visitor, id: ApplicationId, asked: OverviewQuery) -> Page
         ..statistics
     };
     let (shown, statistics, instances) = tokio::join!(
-        Shown::of(&visitor, id),
+        ApplicationPage::of(&visitor, id),
         visitor.soon(visitor.get(&APPLICATIONS, (), &statistics)),
         visitor.soon(visitor.get(&APPLICATIONS, (), &by_instance)),
     );
@@ -105,7 +105,7 @@ async fn show(visitor: Visitor, id: ApplicationId, asked: OverviewQuery) -> Page
 }
 
 /// The explanation of a problem; none if all is well.
-async fn explain(visitor: &Visitor, shown: &Shown) -> Option<Explanation> {
+async fn explain(visitor: &Visitor, shown: &ApplicationPage) -> Option<Explanation> {
     if !matches!(standing(&shown.view).0, Tone::Bad | Tone::Odd) {
         return None;
     }
@@ -117,7 +117,7 @@ async fn explain(visitor: &Visitor, shown: &Shown) -> Option<Explanation> {
 }
 
 /// Why the repository of a new application could not be deployed.
-async fn unfetched(visitor: &Visitor, shown: &Shown) -> Markup {
+async fn unfetched(visitor: &Visitor, shown: &ApplicationPage) -> Markup {
     if !shown.view.versions.is_empty() || !shown.may_change() {
         return NOTHING;
     }
@@ -136,7 +136,7 @@ async fn unfetched(visitor: &Visitor, shown: &Shown) -> Markup {
 }
 
 /// The outcome of the newest version, if it has never been current.
-async fn untried(visitor: &Visitor, shown: &Shown) -> Markup {
+async fn untried(visitor: &Visitor, shown: &ApplicationPage) -> Markup {
     let view = &shown.view;
     let newest = view.versions.first();
     let newest = newest.filter(|newest| newest.is_untried && view.job.is_none());
@@ -197,7 +197,7 @@ fn causes(view: &ApplicationView) -> Vec<Markup> {
     missing.chain(failed).chain(crons).chain(backups).collect()
 }
 
-fn trouble(shown: &Shown, explanation: Option<&Explanation>) -> Markup {
+fn trouble(shown: &ApplicationPage, explanation: Option<&Explanation>) -> Markup {
     let view = &shown.view;
     let (tone, words) = standing(view);
     let causes = causes(view);
@@ -278,7 +278,7 @@ fn uses(statistics: Option<Statistics>) -> BTreeMap<InstanceId, Point> {
         .collect()
 }
 
-fn versions(shown: &Shown, uses: &BTreeMap<InstanceId, Point>) -> Markup {
+fn versions(shown: &ApplicationPage, uses: &BTreeMap<InstanceId, Point>) -> Markup {
     let versions = shown.view.versions.iter();
     let with_instances = versions.filter(|version| {
         let types = version.instance_types.iter();
@@ -297,7 +297,7 @@ fn versions(shown: &Shown, uses: &BTreeMap<InstanceId, Point>) -> Markup {
 }
 
 fn instance_type(
-    shown: &Shown,
+    shown: &ApplicationPage,
     version: &VersionView,
     one: &InstanceTypeView,
     uses: &BTreeMap<InstanceId, Point>,
@@ -336,7 +336,7 @@ fn instance_type(
     }
 }
 
-fn row(shown: &Shown, instance: &InstanceView, uses: Option<&Point>) -> Markup {
+fn row(shown: &ApplicationPage, instance: &InstanceView, uses: Option<&Point>) -> Markup {
     let tone = match instance.state {
         InstanceState::Running if instance.unready.is_some() => Tone::Odd,
         InstanceState::Running => Tone::Good,
@@ -366,11 +366,11 @@ fn row(shown: &Shown, instance: &InstanceView, uses: Option<&Point>) -> Markup {
     }
 }
 
-async fn restart(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Next> {
+async fn restart(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
     watch(&visitor.change(&RESTART, id, &()).await?)
 }
 
-async fn roll_back(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Next> {
+async fn roll_back(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
     watch(&visitor.change(&ROLLBACK, id, &()).await?)
 }
 
@@ -380,7 +380,7 @@ struct Scale {
     quantity: u32,
 }
 
-async fn scale(visitor: Visitor, id: ApplicationId, scale: Scale) -> PageResult<Next> {
+async fn scale(visitor: Visitor, id: ApplicationId, scale: Scale) -> PageResult<FormResponse> {
     let quantities = BTreeMap::from([(scale.instance_type, scale.quantity)]);
     visitor
         .change(&SCALE, id, &ScaleRequest { quantities })

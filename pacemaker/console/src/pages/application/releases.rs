@@ -9,12 +9,12 @@ use common::id::{ApplicationId, VersionNumber};
 use common::job::{Job, JobState};
 use maud::{Markup, html};
 
-use super::{Shown, watch};
+use super::{ApplicationPage, watch};
 use crate::Console;
-use crate::ask::{PageResult, Visitor};
-use crate::page::{Next, Page, ask, form, page};
+use crate::api_calls::{PageResult, Visitor};
+use crate::labels::{Tone, state, time, word};
+use crate::page::{FormResponse, Page, ask, form, page};
 use crate::pages::jobs::{job_state, title};
-use crate::words::{Tone, state, time, word};
 
 /// The number of jobs to list below the versions.
 const JOBS_SHOWN: u64 = 30;
@@ -32,7 +32,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         ..JobFilter::default()
     };
     let (shown, jobs) = tokio::join!(
-        Shown::of(&visitor, id),
+        ApplicationPage::of(&visitor, id),
         visitor.get(&jobs::LIST, (), &filter)
     );
     let (shown, jobs) = (shown?, jobs?);
@@ -64,7 +64,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     ))
 }
 
-fn row(shown: &Shown, version: &VersionView, jobs: &[Job]) -> Markup {
+fn row(shown: &ApplicationPage, version: &VersionView, jobs: &[Job]) -> Markup {
     let tone = match (version.is_current, version.state) {
         (true, _) => Tone::Good,
         (false, _) => Tone::Off,
@@ -101,7 +101,7 @@ fn what(version: &VersionView) -> Markup {
 }
 
 /// The actions that the state of a version allows.
-fn actions(shown: &Shown, version: &VersionView) -> Markup {
+fn actions(shown: &ApplicationPage, version: &VersionView) -> Markup {
     if !shown.may_change() || version.is_current || version.state == VersionState::New {
         return html! {};
     }
@@ -137,6 +137,6 @@ async fn act(
     visitor: Visitor,
     names: (ApplicationId, VersionNumber, VersionAction),
     _: NoQuery,
-) -> PageResult<Next> {
+) -> PageResult<FormResponse> {
     watch(&visitor.change(&ACT_ON_VERSION, names, &()).await?)
 }

@@ -9,11 +9,11 @@ use common::api::repositories::{DISCONNECT, FETCH, MAIN_BRANCH, RepositoryView, 
 use common::id::ApplicationId;
 use maud::{Markup, html};
 
-use super::Shown;
+use super::ApplicationPage;
 use crate::Console;
-use crate::ask::{PageResult, Visitor};
-use crate::page::{Next, Page, ask, form, go, page, sentence};
-use crate::words::{Tone, state, time};
+use crate::api_calls::{PageResult, Visitor};
+use crate::labels::{Tone, state, time};
+use crate::page::{FormResponse, Page, ask, form, go, page, sentence};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -26,8 +26,10 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
-    let (shown, repository) =
-        tokio::join!(Shown::of(&visitor, id), visitor.get(&VIEW, id, &NoQuery {}));
+    let (shown, repository) = tokio::join!(
+        ApplicationPage::of(&visitor, id),
+        visitor.get(&VIEW, id, &NoQuery {})
+    );
     let shown = shown?;
     let page = shown.page("/repository");
     match repository {
@@ -44,7 +46,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     }
 }
 
-fn connected(shown: &Shown, repository: &RepositoryView) -> Markup {
+fn connected(shown: &ApplicationPage, repository: &RepositoryView) -> Markup {
     html! {
         dl .facts {
             dt { "URL" } dd { code { (repository.url) } }
@@ -87,7 +89,7 @@ fn connected(shown: &Shown, repository: &RepositoryView) -> Markup {
 }
 
 /// The query that fills in the form for connecting a repository.
-fn again(shown: &Shown, repository: &RepositoryView) -> String {
+fn again(shown: &ApplicationPage, repository: &RepositoryView) -> String {
     let query = [
         ("application", shown.view.name.as_str()),
         ("workspace", shown.view.workspace.as_str()),
@@ -97,12 +99,12 @@ fn again(shown: &Shown, repository: &RepositoryView) -> String {
     serde_urlencoded::to_string(query).unwrap_or_default()
 }
 
-async fn fetch(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Next> {
+async fn fetch(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
     visitor.change(&FETCH, id, &()).await?;
     go(format!("/apps/{id}/repository"))
 }
 
-async fn disconnect(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Next> {
+async fn disconnect(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
     visitor.change(&DISCONNECT, id, &()).await?;
     // An application that was never deployed is deleted with its repository.
     match visitor.get(&APPLICATION, id, &NoQuery {}).await {

@@ -21,11 +21,11 @@ use http::StatusCode;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::{Shown, adding, export, watch};
+use super::{ApplicationPage, adding, export, watch};
 use crate::Console;
-use crate::ask::{PageResult, Refusal, Visitor};
-use crate::page::{Next, Page, ask, form, go, page, sentence};
-use crate::words::{Tone, bytes, counted, state, time};
+use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::labels::{Tone, bytes, counted, state, time};
+use crate::page::{FormResponse, Page, ask, form, go, page, sentence};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     let one = "/apps/{application}/services/{service}";
@@ -49,7 +49,7 @@ type Names = (ApplicationId, ServiceName);
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
     let (shown, sizes, nodes) = tokio::join!(
-        Shown::of(&visitor, id),
+        ApplicationPage::of(&visitor, id),
         visitor.soon(visitor.get(&SIZES, id, &NoQuery {})),
         visitor.get(&nodes::LIST, (), &NoQuery {}),
     );
@@ -80,7 +80,12 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     Ok(page.still(more))
 }
 
-fn card(shown: &Shown, service: &ServiceView, size: Option<&u64>, nodes: &[NodeEntry]) -> Markup {
+fn card(
+    shown: &ApplicationPage,
+    service: &ServiceView,
+    size: Option<&u64>,
+    nodes: &[NodeEntry],
+) -> Markup {
     let path = |rest: &str| shown.path(&format!("/services/{}/{rest}", service.name));
     let may_change = shown.may_change() && service.of.is_none();
     html! {
@@ -236,49 +241,53 @@ fn is_on_a_node(service: &ServiceView) -> bool {
     service.server.is_some() || service.plugin.as_str() == FILESYSTEM
 }
 
-fn back(id: ApplicationId) -> PageResult<Next> {
+fn back(id: ApplicationId) -> PageResult<FormResponse> {
     go(format!("/apps/{id}/services"))
 }
 
-async fn back_up(visitor: Visitor, names: Names, _: NoQuery) -> PageResult<Next> {
+async fn back_up(visitor: Visitor, names: Names, _: NoQuery) -> PageResult<FormResponse> {
     let id = names.0;
     visitor.change(&BACK_UP, names, &()).await?;
     back(id)
 }
 
-async fn restore(visitor: Visitor, names: Names, request: RestoreRequest) -> PageResult<Next> {
+async fn restore(
+    visitor: Visitor,
+    names: Names,
+    request: RestoreRequest,
+) -> PageResult<FormResponse> {
     let id = names.0;
     visitor.change(&RESTORE, names, &request).await?;
     back(id)
 }
 
-async fn bring(visitor: Visitor, names: Names, request: MoveRequest) -> PageResult<Next> {
+async fn bring(visitor: Visitor, names: Names, request: MoveRequest) -> PageResult<FormResponse> {
     let id = names.0;
     visitor.change(&MOVE, names, &request).await?;
     back(id)
 }
 
-async fn plan(visitor: Visitor, names: Names, plan: BackupPlan) -> PageResult<Next> {
+async fn plan(visitor: Visitor, names: Names, plan: BackupPlan) -> PageResult<FormResponse> {
     let id = names.0;
     let plan = (plan.hours > 0).then_some(plan);
     visitor.change(&PLAN, names, &PlanRequest { plan }).await?;
     back(id)
 }
 
-async fn rotate(visitor: Visitor, names: Names, _: NoQuery) -> PageResult<Next> {
+async fn rotate(visitor: Visitor, names: Names, _: NoQuery) -> PageResult<FormResponse> {
     watch(&visitor.change(&ROTATE, names, &()).await?)
 }
 
-async fn detach(visitor: Visitor, names: Names, _: NoQuery) -> PageResult<Next> {
+async fn detach(visitor: Visitor, names: Names, _: NoQuery) -> PageResult<FormResponse> {
     watch(&visitor.change(&DETACH, names, &()).await?)
 }
 
 #[derive(Deserialize)]
-struct Confirmed {
+struct DeleteForm {
     name: String,
 }
 
-async fn delete(visitor: Visitor, names: Names, confirmed: Confirmed) -> PageResult<Next> {
+async fn delete(visitor: Visitor, names: Names, confirmed: DeleteForm) -> PageResult<FormResponse> {
     let (id, service) = (names.0, names.1.as_str());
     if !confirmed.name.trim().eq_ignore_ascii_case(service) {
         let why = format!("You did not type the name of the service, `{service}`.");

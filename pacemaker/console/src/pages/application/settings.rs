@@ -14,11 +14,11 @@ use maud::{Markup, html};
 use pacemaker_client::dotenv;
 use serde::Deserialize;
 
-use super::{Shown, watch};
+use super::{ApplicationPage, watch};
 use crate::Console;
-use crate::ask::{PageResult, Refusal, Visitor};
-use crate::page::{Next, Page, ask, form, go, page};
-use crate::words::current;
+use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::labels::current;
+use crate::page::{FormResponse, Page, ask, form, go, page};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -40,7 +40,10 @@ struct EditQuery {
 
 async fn show(visitor: Visitor, id: ApplicationId, chosen: EditQuery) -> PageResult<Page> {
     let filter = SettingFilter::default();
-    let (shown, settings) = tokio::join!(Shown::of(&visitor, id), visitor.get(&LIST, id, &filter),);
+    let (shown, settings) = tokio::join!(
+        ApplicationPage::of(&visitor, id),
+        visitor.get(&LIST, id, &filter),
+    );
     let (shown, settings) = (shown?, settings?);
     let known = settings.iter().find(|setting| {
         let instance_type = setting.instance_type.as_ref();
@@ -74,7 +77,7 @@ async fn show(visitor: Visitor, id: ApplicationId, chosen: EditQuery) -> PageRes
         }))
 }
 
-fn types(shown: &Shown, chosen: &str) -> Markup {
+fn types(shown: &ApplicationPage, chosen: &str) -> Markup {
     let types = current(&shown.view).map(|version| version.instance_types.as_slice());
     let types = types.unwrap_or_default();
     html! {
@@ -85,7 +88,7 @@ fn types(shown: &Shown, chosen: &str) -> Markup {
     }
 }
 
-fn list(shown: &Shown, settings: &[SettingView]) -> Markup {
+fn list(shown: &ApplicationPage, settings: &[SettingView]) -> Markup {
     if settings.is_empty() {
         return html! { p .empty { "No variables yet. Variables from the manifest are not listed here." } };
     }
@@ -138,8 +141,8 @@ struct File {
     secret: Option<String>,
 }
 
-async fn set_all(visitor: Visitor, id: ApplicationId, file: File) -> PageResult<Next> {
-    let shown = Shown::of(&visitor, id).await?;
+async fn set_all(visitor: Visitor, id: ApplicationId, file: File) -> PageResult<FormResponse> {
+    let shown = ApplicationPage::of(&visitor, id).await?;
     let found = dotenv::parse(&file.text).map_err(|error| wrong(&error))?;
     let changes = found
         .variables
@@ -174,8 +177,8 @@ struct Change {
     remove: Option<String>,
 }
 
-async fn change(visitor: Visitor, id: ApplicationId, change: Change) -> PageResult<Next> {
-    let shown = Shown::of(&visitor, id).await?;
+async fn change(visitor: Visitor, id: ApplicationId, change: Change) -> PageResult<FormResponse> {
+    let shown = ApplicationPage::of(&visitor, id).await?;
     let instance_type = match change.instance_type.as_str() {
         "" => None,
         name => Some(InstanceTypeName::parse(name).map_err(|error| wrong(&error))?),
@@ -195,7 +198,11 @@ async fn change(visitor: Visitor, id: ApplicationId, change: Change) -> PageResu
     apply(&visitor, &shown, vec![setting]).await
 }
 
-async fn apply(visitor: &Visitor, shown: &Shown, changes: Vec<SettingChange>) -> PageResult<Next> {
+async fn apply(
+    visitor: &Visitor,
+    shown: &ApplicationPage,
+    changes: Vec<SettingChange>,
+) -> PageResult<FormResponse> {
     let request = ChangeSettings {
         workspace: shown.view.workspace.clone(),
         application: ApplicationName::parse(&shown.view.name).map_err(|error| wrong(&error))?,

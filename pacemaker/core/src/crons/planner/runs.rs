@@ -16,11 +16,11 @@ impl CronPlanner {
     /// gets its timeout once more, from the time at which that was noticed.
     pub(super) fn lose(
         &mut self,
-        wishes: &mut CronPlanBuilder<'_>,
+        new_plan: &mut CronPlanBuilder<'_>,
         me: NodeId,
         gone: &BTreeSet<NodeId>,
     ) {
-        let (state, wall) = (wishes.state, wishes.wall);
+        let (state, wall) = (new_plan.state, new_plan.wall);
         let orphans: Vec<(RunId, u32)> = gone
             .iter()
             .filter(|node| **node != me)
@@ -47,44 +47,44 @@ impl CronPlanner {
         });
         let lost = lost.map(|(id, (attempt, _))| (*id, *attempt));
         for (run, attempt) in orphans.into_iter().chain(lost) {
-            if wishes.is_full() {
-                wishes.is_partial = true;
+            if new_plan.is_full() {
+                new_plan.is_partial = true;
                 return;
             }
-            wishes.decisions.push(CronDecision::Lose { run, attempt });
+            new_plan.decisions.push(CronDecision::Lose { run, attempt });
         }
     }
 
     /// Corrects runs with times ahead of the wall clock, which are at the end of its index.
-    pub(super) fn rewind_runs(wishes: &mut CronPlanBuilder<'_>) {
-        let index = &wishes.state.cron_index;
+    pub(super) fn rewind_runs(new_plan: &mut CronPlanBuilder<'_>) {
+        let index = &new_plan.state.cron_index;
         let last_claims = index.claims.values().filter_map(|claims| claims.last());
         let ahead: Vec<&CronRun> = last_claims
             .chain(index.deadlines.last())
-            .filter_map(|(_, run)| wishes.state.cron_runs.get(run))
-            .filter(|run| run.is_ahead_of(wishes.wall))
+            .filter_map(|(_, run)| new_plan.state.cron_runs.get(run))
+            .filter(|run| run.is_ahead_of(new_plan.wall))
             .collect();
         for run in ahead {
-            let application = wishes.state.applications.get(&run.application);
+            let application = new_plan.state.applications.get(&run.application);
             let record = application.and_then(|application| application.crons.get(&run.cron));
-            if let Some(record) = record.filter(|_| !wishes.is_full()) {
-                wishes.decisions.push(CronDecision::Rewind {
+            if let Some(record) = record.filter(|_| !new_plan.is_full()) {
+                new_plan.decisions.push(CronDecision::Rewind {
                     application: run.application,
                     cron: run.cron.clone(),
                     from: record.considered,
-                    to: wishes.wall,
+                    to: new_plan.wall,
                 });
             }
         }
     }
 
     /// Begins the next attempts that are due, or gives them up if it is too late.
-    pub(super) fn claim(wishes: &mut CronPlanBuilder<'_>) {
-        let state = wishes.state;
+    pub(super) fn claim(new_plan: &mut CronPlanBuilder<'_>) {
+        let state = new_plan.state;
         for (application, claims) in &state.cron_index.claims {
-            for (_, id) in claims.range(..=(wishes.wall, RunId(u64::MAX))) {
-                if wishes.is_full() {
-                    wishes.is_partial = true;
+            for (_, id) in claims.range(..=(new_plan.wall, RunId(u64::MAX))) {
+                if new_plan.is_full() {
+                    new_plan.is_partial = true;
                     return;
                 }
                 let Some(run) = state.cron_runs.get(id) else {
@@ -92,20 +92,20 @@ impl CronPlanner {
                 };
                 if run
                     .due()
-                    .is_some_and(|due| wishes.is_late(*application, due))
+                    .is_some_and(|due| new_plan.is_late(*application, due))
                 {
                     let (run, attempt) = (*id, run.attempts);
-                    wishes.decisions.push(CronDecision::Lose { run, attempt });
+                    new_plan.decisions.push(CronDecision::Lose { run, attempt });
                     continue;
                 }
-                if !state.may_claim_cron_run(run, wishes.wall) {
-                    wishes.lack_room(*application);
+                if !state.may_claim_cron_run(run, new_plan.wall) {
+                    new_plan.lack_room(*application);
                     continue;
                 }
-                if !wishes.take_room(*application, 0) {
+                if !new_plan.take_room(*application, 0) {
                     break;
                 }
-                wishes.begin(CronDecision::Claim { run: *id });
+                new_plan.begin(CronDecision::Claim { run: *id });
             }
         }
     }

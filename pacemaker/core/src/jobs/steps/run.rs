@@ -1,17 +1,17 @@
 //! The only step of a one-off command.
 
-use super::{Meaning, Work};
+use super::{StepContext, StepLogic};
 use crate::sightings::Sightings;
 
 /// The command runs on a node, which reports its end.
 pub(crate) struct Run;
 
-impl Meaning for Run {
-    fn is_met(&self, _: &Work<'_>) -> bool {
+impl StepLogic for Run {
+    fn is_met(&self, _: &StepContext<'_>) -> bool {
         false
     }
 
-    fn waits(&self, work: &Work<'_>, _: &Sightings) -> Vec<String> {
+    fn waits(&self, work: &StepContext<'_>, _: &Sightings) -> Vec<String> {
         let place = work
             .record
             .builder

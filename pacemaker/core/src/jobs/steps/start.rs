@@ -3,7 +3,7 @@
 use common::api::VersionState;
 use common::application::InstanceTypeSpec;
 
-use super::{Meaning, Work};
+use super::{StepContext, StepLogic};
 use crate::instances::{Level, stands};
 use crate::records::applications::{VersionGoal, VersionTarget};
 use crate::sightings::Sightings;
@@ -12,12 +12,12 @@ use crate::transition::Transition;
 /// Runs the prepare commands on a builder.
 pub(crate) struct Prepare;
 
-impl Meaning for Prepare {
-    fn is_met(&self, work: &Work<'_>) -> bool {
+impl StepLogic for Prepare {
+    fn is_met(&self, work: &StepContext<'_>) -> bool {
         work.version.package.is_some()
     }
 
-    fn waits(&self, work: &Work<'_>, _: &Sightings) -> Vec<String> {
+    fn waits(&self, work: &StepContext<'_>, _: &Sightings) -> Vec<String> {
         vec![match work.record.builder {
             Some(node) => format!(
                 "{} runs the prepare commands; follow them with `pm job follow {}`",
@@ -32,16 +32,16 @@ impl Meaning for Prepare {
 /// Runs the release commands on a node.
 pub(crate) struct Release;
 
-impl Meaning for Release {
+impl StepLogic for Release {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
         change.begin_carry_over(target);
     }
 
-    fn is_met(&self, work: &Work<'_>) -> bool {
+    fn is_met(&self, work: &StepContext<'_>) -> bool {
         work.version.is_released
     }
 
-    fn waits(&self, work: &Work<'_>, _: &Sightings) -> Vec<String> {
+    fn waits(&self, work: &StepContext<'_>, _: &Sightings) -> Vec<String> {
         vec![match work.record.builder {
             Some(node) => format!(
                 "{} runs the release commands; follow them with `pm job follow {}`",
@@ -57,13 +57,13 @@ impl Meaning for Release {
 pub(crate) struct PlaceInstances;
 
 impl PlaceInstances {
-    fn is_missing(work: &Work<'_>, spec: &InstanceTypeSpec) -> bool {
+    fn is_missing(work: &StepContext<'_>, spec: &InstanceTypeSpec) -> bool {
         let desire = work.state.desire(work.application, work.version, spec);
         desire.missing > 0
     }
 }
 
-impl Meaning for PlaceInstances {
+impl StepLogic for PlaceInstances {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
         change.want(target.application, target.version, VersionGoal::Running);
         // Exclusive types only start at the handover.
@@ -73,12 +73,12 @@ impl Meaning for PlaceInstances {
         }
     }
 
-    fn is_met(&self, work: &Work<'_>) -> bool {
+    fn is_met(&self, work: &StepContext<'_>) -> bool {
         let mut types = work.version.spec.instance_types.iter();
         !types.any(|spec| Self::is_missing(work, spec))
     }
 
-    fn waits(&self, work: &Work<'_>, _: &Sightings) -> Vec<String> {
+    fn waits(&self, work: &StepContext<'_>, _: &Sightings) -> Vec<String> {
         let types = work.version.spec.instance_types.iter();
         types
             .filter(|spec| Self::is_missing(work, spec))
@@ -93,8 +93,8 @@ impl Meaning for PlaceInstances {
 /// Waits until the instances are installed on their nodes.
 pub(crate) struct Register;
 
-impl Meaning for Register {
-    fn is_met(&self, work: &Work<'_>) -> bool {
+impl StepLogic for Register {
+    fn is_met(&self, work: &StepContext<'_>) -> bool {
         stands(
             work.state,
             work.application,
@@ -110,7 +110,7 @@ impl Meaning for Register {
         }
     }
 
-    fn waits(&self, work: &Work<'_>, sightings: &Sightings) -> Vec<String> {
+    fn waits(&self, work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
         work.state.waits_for_instances(work.version, sightings)
     }
 }
@@ -118,8 +118,8 @@ impl Meaning for Register {
 /// Waits until the processes have started.
 pub(crate) struct Start;
 
-impl Meaning for Start {
-    fn is_met(&self, work: &Work<'_>) -> bool {
+impl StepLogic for Start {
+    fn is_met(&self, work: &StepContext<'_>) -> bool {
         stands(
             work.state,
             work.application,
@@ -128,7 +128,7 @@ impl Meaning for Start {
         )
     }
 
-    fn waits(&self, work: &Work<'_>, sightings: &Sightings) -> Vec<String> {
+    fn waits(&self, work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
         work.state.waits_for_instances(work.version, sightings)
     }
 }
@@ -136,8 +136,8 @@ impl Meaning for Start {
 /// Waits until the start checks have passed.
 pub(crate) struct Healthy;
 
-impl Meaning for Healthy {
-    fn is_met(&self, work: &Work<'_>) -> bool {
+impl StepLogic for Healthy {
+    fn is_met(&self, work: &StepContext<'_>) -> bool {
         stands(
             work.state,
             work.application,
@@ -150,7 +150,7 @@ impl Meaning for Healthy {
         change.reach(target.application, target.version, VersionState::Running);
     }
 
-    fn waits(&self, work: &Work<'_>, sightings: &Sightings) -> Vec<String> {
+    fn waits(&self, work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
         work.state.waits_for_instances(work.version, sightings)
     }
 }

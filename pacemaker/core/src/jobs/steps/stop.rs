@@ -4,7 +4,7 @@
 use common::api::VersionState;
 use common::instance::InstanceGoal;
 
-use super::{Meaning, Work};
+use super::{StepContext, StepLogic};
 use crate::instances::{has_no_process, is_silent};
 use crate::records::applications::{VersionGoal, VersionTarget};
 use crate::records::instances::Instance;
@@ -12,7 +12,7 @@ use crate::sightings::Sightings;
 use crate::state::State;
 use crate::transition::Transition;
 
-fn sentences(work: &Work<'_>) -> Vec<String> {
+fn sentences(work: &StepContext<'_>) -> Vec<String> {
     let instances = work.instances();
     instances
         .map(|instance| work.state.instance_sentence(instance))
@@ -22,18 +22,18 @@ fn sentences(work: &Work<'_>) -> Vec<String> {
 /// Withdraws a version's instances from the table, and waits for their last requests.
 pub(crate) struct Withdraw;
 
-impl Meaning for Withdraw {
+impl StepLogic for Withdraw {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
         change.want(target.application, target.version, VersionGoal::Registered);
         change.forget_warm(target.application, target.version);
     }
 
-    fn is_met(&self, work: &Work<'_>) -> bool {
+    fn is_met(&self, work: &StepContext<'_>) -> bool {
         work.instances()
             .all(|instance| !instance.assigned || instance.goal == InstanceGoal::Registered)
     }
 
-    fn waits(&self, work: &Work<'_>, sightings: &Sightings) -> Vec<String> {
+    fn waits(&self, work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
         work.state.waits_for_instances(work.version, sightings)
     }
 }
@@ -41,8 +41,8 @@ impl Meaning for Withdraw {
 /// Stops a version's processes.
 pub(crate) struct Stop;
 
-impl Meaning for Stop {
-    fn is_met(&self, work: &Work<'_>) -> bool {
+impl StepLogic for Stop {
+    fn is_met(&self, work: &StepContext<'_>) -> bool {
         work.instances()
             .all(|instance| has_no_process(instance.seen.state) || is_silent(work.state, instance))
     }
@@ -51,7 +51,7 @@ impl Meaning for Stop {
         change.reach(target.application, target.version, VersionState::Ready);
     }
 
-    fn waits(&self, work: &Work<'_>, _: &Sightings) -> Vec<String> {
+    fn waits(&self, work: &StepContext<'_>, _: &Sightings) -> Vec<String> {
         sentences(work)
     }
 }
@@ -59,18 +59,18 @@ impl Meaning for Stop {
 /// Removes a version's instances from their nodes.
 pub(crate) struct Deregister;
 
-impl Meaning for Deregister {
+impl StepLogic for Deregister {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
         change.want(target.application, target.version, VersionGoal::Absent);
         change.reach(target.application, target.version, VersionState::Prepared);
     }
 
-    fn is_met(&self, work: &Work<'_>) -> bool {
+    fn is_met(&self, work: &StepContext<'_>) -> bool {
         work.instances()
             .all(|instance| !instance.assigned && is_silent(work.state, instance))
     }
 
-    fn waits(&self, work: &Work<'_>, _: &Sightings) -> Vec<String> {
+    fn waits(&self, work: &StepContext<'_>, _: &Sightings) -> Vec<String> {
         sentences(work)
     }
 }
@@ -78,35 +78,35 @@ impl Meaning for Deregister {
 /// Withdraws everything of a deleted application, and waits for its last requests.
 pub(crate) struct Abandon;
 
-impl Meaning for Abandon {
+impl StepLogic for Abandon {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
         change.abandon(target.application);
     }
 
-    fn is_met(&self, work: &Work<'_>) -> bool {
+    fn is_met(&self, work: &StepContext<'_>) -> bool {
         work.all_instances().all(|instance| !instance.assigned)
     }
 
-    fn waits(&self, work: &Work<'_>, sightings: &Sightings) -> Vec<String> {
+    fn waits(&self, work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
         waits_for_all(work, sightings)
     }
 }
 
 /// Waits until hearts have removed everything of a deleted application.
-pub(crate) struct Vanish;
+pub(crate) struct AwaitRemoval;
 
-impl Meaning for Vanish {
-    fn is_met(&self, work: &Work<'_>) -> bool {
+impl StepLogic for AwaitRemoval {
+    fn is_met(&self, work: &StepContext<'_>) -> bool {
         work.all_instances()
             .all(|instance| is_left_behind(work.state, instance))
     }
 
-    fn waits(&self, work: &Work<'_>, sightings: &Sightings) -> Vec<String> {
+    fn waits(&self, work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
         waits_for_all(work, sightings)
     }
 }
 
-fn waits_for_all(work: &Work<'_>, sightings: &Sightings) -> Vec<String> {
+fn waits_for_all(work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
     work.all_instances()
         .flat_map(|instance| work.state.instance_in_words(instance, sightings))
         .collect()

@@ -10,13 +10,13 @@
 use common::id::InstanceId;
 use common::time::Timestamp;
 
-use super::{Meaning, Work};
+use super::{StepContext, StepLogic};
 use crate::instances::{Level, stands};
+use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, SwitchPhase, VersionTarget};
 use crate::sightings::Sightings;
 use crate::state::State;
 use crate::transition::Transition;
-use crate::wishes::Wishes;
 
 /// When a switch stops waiting for requests in flight.
 pub(crate) fn switch_deadline(state: &State, application: &Application) -> Option<Timestamp> {
@@ -24,18 +24,18 @@ pub(crate) fn switch_deadline(state: &State, application: &Application) -> Optio
     Some(application.switch?.since.after(limit))
 }
 
-fn is_in(work: &Work<'_>, phase: SwitchPhase) -> bool {
+fn is_in(work: &StepContext<'_>, phase: SwitchPhase) -> bool {
     let switch = work.application.switch;
     switch.is_some_and(|switch| switch.phase == phase)
 }
 
 /// True without a previous version: both tables are the same, so one acknowledgment is enough.
-fn is_first(work: &Work<'_>) -> bool {
+fn is_first(work: &StepContext<'_>) -> bool {
     let switch = work.application.switch;
     switch.and_then(|switch| switch.from).is_none()
 }
 
-fn waits_for_routers(work: &Work<'_>, sightings: &Sightings) -> Vec<String> {
+fn waits_for_routers(work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
     let switch = work.application.switch;
     switch
         .map(|switch| work.state.waits_for_routers(switch.generation, sightings))
@@ -45,16 +45,16 @@ fn waits_for_routers(work: &Work<'_>, sightings: &Sightings) -> Vec<String> {
 /// Waits until every live router sends requests to both versions.
 pub(crate) struct Route;
 
-impl Meaning for Route {
+impl StepLogic for Route {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
         change.begin_switch(target.application, target.version);
     }
 
-    fn is_met(&self, work: &Work<'_>) -> bool {
+    fn is_met(&self, work: &StepContext<'_>) -> bool {
         is_first(work)
     }
 
-    fn may_complete(&self, work: &Work<'_>) -> bool {
+    fn may_complete(&self, work: &StepContext<'_>) -> bool {
         // The new version must still be complete, so that there are always enough instances in the table.
         is_in(work, SwitchPhase::Both)
             && stands(
@@ -65,7 +65,7 @@ impl Meaning for Route {
             )
     }
 
-    fn waits(&self, work: &Work<'_>, sightings: &Sightings) -> Vec<String> {
+    fn waits(&self, work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
         let mut lines = work.state.waits_for_instances(work.version, sightings);
         lines.extend(waits_for_routers(work, sightings));
         lines
@@ -78,21 +78,21 @@ impl Meaning for Route {
 /// have followed.
 pub(crate) struct Promote;
 
-impl Meaning for Promote {
+impl StepLogic for Promote {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
         change.begin_carry_over(target);
         change.begin_handover(target.application);
     }
 
-    fn is_met(&self, _: &Work<'_>) -> bool {
+    fn is_met(&self, _: &StepContext<'_>) -> bool {
         false
     }
 
-    fn may_complete(&self, work: &Work<'_>) -> bool {
+    fn may_complete(&self, work: &StepContext<'_>) -> bool {
         is_in(work, SwitchPhase::OnlyNew)
     }
 
-    fn waits(&self, work: &Work<'_>, sightings: &Sightings) -> Vec<String> {
+    fn waits(&self, work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
         if !is_in(work, SwitchPhase::Handover) {
             return waits_for_routers(work, sightings);
         }
@@ -120,7 +120,7 @@ impl Meaning for Promote {
 pub(crate) struct Drain;
 
 impl Drain {
-    fn old(work: &Work<'_>) -> Vec<InstanceId> {
+    fn old(work: &StepContext<'_>) -> Vec<InstanceId> {
         let before = work.application.switch.and_then(|switch| switch.from);
         let before = before.and_then(|number| work.application.versions.get(&number));
         let instances = before.into_iter().flat_map(|version| &version.instances);
@@ -128,28 +128,28 @@ impl Drain {
     }
 }
 
-impl Meaning for Drain {
+impl StepLogic for Drain {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
         change.enter(target.application, SwitchPhase::Draining);
     }
 
-    fn is_met(&self, work: &Work<'_>) -> bool {
+    fn is_met(&self, work: &StepContext<'_>) -> bool {
         is_first(work)
     }
 
-    fn may_complete(&self, work: &Work<'_>) -> bool {
+    fn may_complete(&self, work: &StepContext<'_>) -> bool {
         is_in(work, SwitchPhase::Draining)
     }
 
-    fn is_heard(&self, work: &Work<'_>, wishes: &Wishes<'_>) -> bool {
+    fn is_heard(&self, work: &StepContext<'_>, new_plan: &PlanBuilder<'_>) -> bool {
         let until = switch_deadline(work.state, work.application);
-        until.is_some_and(|until| wishes.now >= until)
+        until.is_some_and(|until| new_plan.now >= until)
             || Self::old(work)
                 .into_iter()
-                .all(|instance| wishes.is_drained(instance))
+                .all(|instance| new_plan.is_drained(instance))
     }
 
-    fn waits(&self, work: &Work<'_>, sightings: &Sightings) -> Vec<String> {
+    fn waits(&self, work: &StepContext<'_>, sightings: &Sightings) -> Vec<String> {
         let Some(switch) = work.application.switch else {
             return Vec::new();
         };
@@ -163,16 +163,16 @@ impl Meaning for Drain {
 /// Keeps the old version warm, until it is stopped at the end of the watch window.
 pub(crate) struct Retire;
 
-impl Meaning for Retire {
+impl StepLogic for Retire {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
         change.retire(target.application);
     }
 
-    fn is_met(&self, _: &Work<'_>) -> bool {
+    fn is_met(&self, _: &StepContext<'_>) -> bool {
         true
     }
 
-    fn waits(&self, _: &Work<'_>, _: &Sightings) -> Vec<String> {
+    fn waits(&self, _: &StepContext<'_>, _: &Sightings) -> Vec<String> {
         Vec::new()
     }
 }

@@ -15,7 +15,7 @@ use pacemaker_core::services::{BackupTask, CleanupKind};
 use crate::world::World;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::people::Author;
-use pacemaker_core::records::services::Serves;
+use pacemaker_core::records::services::ServiceReference;
 
 use super::files::{deploy, deploy_spec, with_files};
 
@@ -216,7 +216,7 @@ fn backup_can_be_restored_into_the_same_kind_of_service_of_another_application()
             application: ApplicationId(2),
             service: self::service(),
             task: BackupTask::Restore(None),
-            of: Some(Serves {
+            of: Some(ServiceReference {
                 application: ApplicationId(1),
                 service: ServiceName::parse(service).unwrap(),
             }),

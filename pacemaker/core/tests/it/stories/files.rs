@@ -17,7 +17,7 @@ use pacemaker_core::command::{
     AttachService, Command, DeleteService, DrainNode, KeepBackups, MoveFiles, NoteBackup,
     OrderBackup, PlanBackups, RecordServices, RejectionCode, Restart,
 };
-use pacemaker_core::services::{Arrival, BackupTask};
+use pacemaker_core::services::{BackupTask, MoveProgress};
 
 use crate::generators::{exclusive_type, version_spec};
 use crate::world::{Behaviour, World};
@@ -238,9 +238,12 @@ fn files_go_to_another_node_and_come_back_when_that_fails() {
         "its files are not there yet"
     );
     note(&mut world, Ok(None));
-    assert_eq!(world.state.arrival(ApplicationId(1)), Arrival::Starting);
+    assert_eq!(
+        world.state.arrival(ApplicationId(1)),
+        MoveProgress::Starting
+    );
     runs_on(&mut world, NodeId(2));
-    assert_eq!(world.state.arrival(ApplicationId(1)), Arrival::Running);
+    assert_eq!(world.state.arrival(ApplicationId(1)), MoveProgress::Running);
     note(&mut world, Ok(None));
     assert_eq!(world.state.wanted_backups(), []);
 
@@ -268,9 +271,9 @@ fn application_that_does_not_start_where_it_moved_to_runs_where_it_was() {
 
     let arrival = |world: &World| world.state.arrival(application);
     world.eventually("it is known to fail", 120_000, |world| {
-        matches!(arrival(world), Arrival::Failed(_))
+        matches!(arrival(world), MoveProgress::Failed(_))
     });
-    let Arrival::Failed(why) = arrival(&world) else {
+    let MoveProgress::Failed(why) = arrival(&world) else {
         unreachable!("it does not recover");
     };
     world

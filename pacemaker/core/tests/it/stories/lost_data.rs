@@ -15,7 +15,7 @@ use pacemaker_core::command::{
     Command, DrainNode, MakeServer, NoteBackup, OrderBackup, ReadmitNode, RecordServices,
     RegisterNode, RejectionCode, RemoveNode, RenewServices, StartEmpty,
 };
-use pacemaker_core::services::{BackupTask, ServiceWork, Source, Standing};
+use pacemaker_core::services::{BackupTask, ServerState, ServiceWork, Source};
 use serde_json::{Map, Value};
 
 use super::{MAIN, hello, nodes::silence};
@@ -84,13 +84,13 @@ fn provide(world: &mut World, work: &ServiceWork) -> Option<ServiceCredentials> 
         return Some(service_credentials(&work.services));
     };
     match world.state.standing(work.application, &service.name) {
-        Standing::Running { address, port } => {
+        ServerState::Running { address, port } => {
             let address = ("hostname".to_owned(), Value::from(address.to_string()));
             let port = ("port".to_owned(), Value::from(port));
             let made = with_provider(service, Map::from_iter([address, port]));
             Some(ServiceCredentials::from([made]))
         }
-        Standing::Absent => {
+        ServerState::Absent => {
             let make = Command::MakeServer(MakeServer {
                 application: work.application,
                 service: service.name.clone(),
@@ -100,7 +100,7 @@ fn provide(world: &mut World, work: &ServiceWork) -> Option<ServiceCredentials> 
             world.apply(&make).unwrap();
             None
         }
-        Standing::Waiting(_) | Standing::Failed(_) => None,
+        ServerState::Waiting(_) | ServerState::Failed(_) => None,
     }
 }
 

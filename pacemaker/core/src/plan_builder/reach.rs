@@ -43,7 +43,7 @@ const AVOIDED_FOR: Span = Span::seconds(5 * 60);
 
 /// The weighed reports of routers about their connections to instances.
 #[derive(Debug, Default)]
-pub(crate) struct Reach<'a> {
+pub(crate) struct Reachability<'a> {
     /// The report of each live router, except those that are cut off.
     routers: BTreeMap<NodeId, &'a BTreeMap<InstanceId, bool>>,
     /// Routers that reach no other machine although others do.
@@ -59,7 +59,7 @@ pub(crate) struct Reach<'a> {
     silent: BTreeSet<NodeId>,
 }
 
-impl<'a> Reach<'a> {
+impl<'a> Reachability<'a> {
     /// Weighs the reports. The result is empty if no router reports a failure, and no recorded one could have ended.
     pub(crate) fn of(state: &'a State, sightings: &'a Sightings, is_any_known: bool) -> Self {
         let mut reach = Self::default();
@@ -208,7 +208,7 @@ impl Sightings {
         if self.telling.is_empty() && self.avoided.is_empty() {
             return;
         }
-        let reach = Reach::of(state, self, false);
+        let reach = Reachability::of(state, self, false);
         let troubled: BTreeSet<NodeId> = reach
             .suspects()
             .filter_map(|instance| state.instances.get(&instance))
@@ -237,7 +237,7 @@ impl State {
         if sightings.telling.is_empty() {
             return BTreeMap::new();
         }
-        let reach = Reach::of(self, sightings, false);
+        let reach = Reachability::of(self, sightings, false);
         let is_live =
             |router: &&NodeId| reach.routers.contains_key(router) || reach.cut_off.contains(router);
         let said = sightings.telling.iter().filter(is_live);

@@ -38,7 +38,7 @@ pub(crate) const SOON: Duration = Duration::from_millis(500);
 /// Marks requests that an open page sends to refresh itself. They are answered from the state of this pacemaker, so
 /// that a thousand open pages do not burden the leader.
 #[derive(Clone, Copy, Debug)]
-pub struct AsKnownHere;
+pub struct LocalRead;
 
 /// A person who views pages.
 #[derive(Clone)]
@@ -102,17 +102,17 @@ impl Refusal {
 pub(crate) type PageResult<T> = Result<T, Refusal>;
 
 /// A type of answer that is read as a whole.
-pub(crate) trait Reads: Form {
+pub(crate) trait ReadableResponse: Form {
     fn read(body: &[u8]) -> Result<Self::Value, serde_json::Error>;
 }
 
-impl Reads for () {
+impl ReadableResponse for () {
     fn read(_: &[u8]) -> Result<(), serde_json::Error> {
         Ok(())
     }
 }
 
-impl<T: DeserializeOwned> Reads for Json<T> {
+impl<T: DeserializeOwned> ReadableResponse for Json<T> {
     fn read(body: &[u8]) -> Result<T, serde_json::Error> {
         serde_json::from_slice(body)
     }
@@ -241,7 +241,7 @@ impl Visitor {
     where
         P: Names,
         B: Form<Value: Serialize>,
-        A: Reads,
+        A: ReadableResponse,
     {
         let body = serde_json::to_vec(body).map_err(|error| odd(&error))?;
         let mut request = self.request(endpoint, &names, &NoQuery {}, Body::from(body))?;
@@ -332,7 +332,7 @@ impl Visitor {
             extensions.insert(*address);
         }
         if self.is_watching {
-            extensions.insert(AsKnownHere);
+            extensions.insert(LocalRead);
         }
         Ok(request)
     }
@@ -370,7 +370,7 @@ fn refusal(body: &[u8]) -> Refusal {
     serde_json::from_slice(body).map_or_else(|error| odd(&error), Refusal)
 }
 
-fn read<A: Reads>(body: &[u8]) -> PageResult<A::Value> {
+fn read<A: ReadableResponse>(body: &[u8]) -> PageResult<A::Value> {
     A::read(body).map_err(|error| odd(&error))
 }
 

@@ -18,13 +18,13 @@ const MEGABYTE: u64 = 1_000_000;
 
 /// The free space for a large write.
 #[derive(Clone, Debug)]
-pub(crate) struct Room {
+pub(crate) struct DiskSpace {
     directory: PathBuf,
     /// Free bytes that must not be used.
     kept: u64,
 }
 
-impl Room {
+impl DiskSpace {
     /// The space in `directory`, for a heart with its data in `root`.
     pub(crate) fn of(directory: &Path, root: &Path) -> io::Result<Self> {
         let is_shared = fs::metadata(directory)?.dev() == fs::metadata(root)?.dev();

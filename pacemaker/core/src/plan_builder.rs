@@ -12,13 +12,13 @@ use crate::limits::ACTIONS_PER_TICK_MAX;
 use crate::sightings::Sightings;
 use crate::state::State;
 
-pub(crate) use self::reach::Reach;
+pub(crate) use self::reach::Reachability;
 
 /// The plan under construction.
-pub(crate) struct Wishes<'a> {
+pub(crate) struct PlanBuilder<'a> {
     pub(crate) state: &'a State,
     pub(crate) sightings: &'a Sightings,
-    pub(crate) reach: Reach<'a>,
+    pub(crate) reach: Reachability<'a>,
     pub(crate) now: Timestamp,
     pub(crate) actions: Vec<Action>,
     /// Applications and nodes for which this tick already has an action.
@@ -26,11 +26,11 @@ pub(crate) struct Wishes<'a> {
     pub(crate) busy_nodes: BTreeSet<NodeId>,
 }
 
-impl<'a> Wishes<'a> {
+impl<'a> PlanBuilder<'a> {
     pub(crate) fn new(
         state: &'a State,
         sightings: &'a Sightings,
-        reach: Reach<'a>,
+        reach: Reachability<'a>,
         now: Timestamp,
     ) -> Self {
         Self {
@@ -53,7 +53,7 @@ impl<'a> Wishes<'a> {
     }
 
     /// Adds an action. If the plan is full, it is proposed again in the next tick.
-    pub(crate) fn wish(&mut self, action: Action) {
+    pub(crate) fn add(&mut self, action: Action) {
         if !self.is_full() {
             self.actions.push(action);
         }
