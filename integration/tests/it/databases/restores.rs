@@ -188,13 +188,35 @@ async fn import_in_pieces(dev: &DevProcess, gate: &Gate, step: usize) -> Result<
     .await
 }
 
-/// Kills the leader after each number of messages of a copy, its swap, and a clone. Returns how many leaders died.
-async fn copies_survive(
-    kind: &DatabaseKind,
-    dev: &mut DevProcess,
-    gate: &Gate,
-    port: u16,
-) -> Result<usize> {
+/// An application behind a gate, with a backup and later changes.
+async fn shop_with_backup(kind: &DatabaseKind, server: &Server) -> Result<(DevProcess, Gate)> {
+    let dev = DevProcess::start().await?;
+    let gate = Gate::to(server.port).await?;
+    let config = dev.directory().join("config");
+    servers::offer(&config, kind.plugin, ("admin", gate.port)).await?;
+    deploy(&dev, &application("shop", kind.plugin, "true")?).await?;
+    fs::write(dev.directory().join("before"), [BEFORE, kind.code].concat())?;
+    fs::write(dev.directory().join("after"), AFTER)?;
+    let [begin, end] = kind.dump;
+    fs::write(dev.directory().join("more"), [begin, MORE, end].concat())?;
+    let import = ["service", "import", "shop", "db", "--no-backup"];
+    piped(&dev, &import, Some("before"), "said").await?;
+    dev.pm(&["service", "backup", "shop", "db"])
+        .await?
+        .success()?;
+    tested(&dev, "shop", 1).await?;
+    piped(&dev, &import, Some("after"), "said").await?;
+    Ok((dev, gate))
+}
+
+/// Kills the leader during a copy, its swap, and a clone: with 50 rounds, after each message to the server.
+async fn copies_survive(kind: &DatabaseKind, server: Option<Server>) -> Result<()> {
+    let (Ok(rounds), Some(server)) = (std::env::var(ROUNDS_VARIABLE), server) else {
+        println!("SKIPPED: it needs {ROUNDS_VARIABLE}");
+        return Ok(());
+    };
+    let (mut process, gate) = shop_with_backup(kind, &server).await?;
+    let (dev, gate, port) = (&mut process, &gate, server.port);
     deploy(dev, &application("source", kind.plugin, "true")?).await?;
     let fill = ["service", "clone", "shop", "source", "--yes"];
     dev.pm(&fill).await?.success()?;
@@ -216,7 +238,7 @@ async fn copies_survive(
     };
     tested(dev, "source", 2).await?;
     let mut deaths = 0;
-    for messages in 1.. {
+    for messages in (1..).step_by(STEP.div_ceil(rounds.parse::<usize>()?.max(1))) {
         let before = deaths;
         deaths += usize::from(restore(dev, gate, copy.clone(), messages).await?);
         assert_eq!(
@@ -239,39 +261,30 @@ async fn copies_survive(
                     .await?;
                 assert_eq!(found.len(), 1, "after {messages} messages");
             }
-            let replaced = shown(dev).await?["backups"][1]["number"].to_string();
-            let delete = ["service", "backup", "shop", "db", "--delete", &replaced];
-            let databases = kind.databases(port).await?.len();
-            dev.pm(&delete).await?.success()?;
-            eventually("the replaced database is deleted", || async {
-                (kind.databases(port).await.ok()?.len() < databases).then_some(())
-            })
-            .await?;
+            delete_replaced(kind, dev, port).await?;
         }
         if deaths == before {
             break;
         }
     }
-    Ok(deaths)
+    println!("{deaths} leaders died");
+    process.passed();
+    Ok(())
+}
+
+async fn delete_replaced(kind: &DatabaseKind, dev: &DevProcess, port: u16) -> Result<()> {
+    let replaced = shown(dev).await?["backups"][1]["number"].to_string();
+    let delete = ["service", "backup", "shop", "db", "--delete", &replaced];
+    let databases = kind.databases(port).await?.len();
+    dev.pm(&delete).await?.success()?;
+    eventually("the replaced database is deleted", || async {
+        (kind.databases(port).await.ok()?.len() < databases).then_some(())
+    })
+    .await
 }
 
 async fn survives(kind: &DatabaseKind, server: &Server) -> Result<()> {
-    let mut dev = DevProcess::start().await?;
-    let gate = Gate::to(server.port).await?;
-    let config = dev.directory().join("config");
-    servers::offer(&config, kind.plugin, ("admin", gate.port)).await?;
-    deploy(&dev, &application("shop", kind.plugin, "true")?).await?;
-    fs::write(dev.directory().join("before"), [BEFORE, kind.code].concat())?;
-    fs::write(dev.directory().join("after"), AFTER)?;
-    let [begin, end] = kind.dump;
-    fs::write(dev.directory().join("more"), [begin, MORE, end].concat())?;
-    let import = ["service", "import", "shop", "db", "--no-backup"];
-    piped(&dev, &import, Some("before"), "said").await?;
-    dev.pm(&["service", "backup", "shop", "db"])
-        .await?
-        .success()?;
-    tested(&dev, "shop", 1).await?;
-    piped(&dev, &import, Some("after"), "said").await?;
+    let (mut dev, gate) = shop_with_backup(kind, server).await?;
     let live = kind.databases(server.port).await?.remove(0);
     let step = std::env::var(ROUNDS_VARIABLE).map_or(STEP, |_| 1);
     let mut deaths = 0;
@@ -316,10 +329,6 @@ async fn survives(kind: &DatabaseKind, server: &Server) -> Result<()> {
     assert_eq!(found, ["1"]);
     kind.has_all(server.port, writer).await?;
 
-    if step == 1 {
-        let deaths = copies_survive(kind, &mut dev, &gate, server.port).await?;
-        println!("{deaths} leaders died in copies, swaps and clones");
-    }
     println!("{deaths} leaders died");
     ensure!(deaths > 1, "no leader had to die");
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
@@ -342,4 +351,14 @@ async fn mariadb_has_old_or_new_data_whenever_the_leader_dies() -> Result<()> {
         Some(server) => survives(&MARIADB, &server).await,
         None => Ok(()),
     }
+}
+
+#[tokio::test]
+async fn postgres_copies_and_clones_are_complete_whenever_the_leader_dies() -> Result<()> {
+    copies_survive(&POSTGRESQL, servers::postgres().await?).await
+}
+
+#[tokio::test]
+async fn mariadb_copies_and_clones_are_complete_whenever_the_leader_dies() -> Result<()> {
+    copies_survive(&MARIADB, servers::mariadb().await?).await
 }
