@@ -144,7 +144,8 @@ async fn keys_move_between_servers_of_both_kinds() -> Result<()> {
 
 async fn backups_are_exact(dev: &DevProcess, name: &str, keys: &Keys) -> Result<()> {
     let before = keys.look().await?;
-    dev.pm(&["service", "backup", name]).await?.success()?;
+    let backup = ["service", "backup", name, "--format", "json"];
+    let made = dev.pm(&backup).await?.success()?.json::<Value>()?["number"].to_string();
     let (key, later) = (
         format!("{}list", keys.prefix),
         format!("{}new", keys.prefix),
@@ -167,7 +168,7 @@ async fn backups_are_exact(dev: &DevProcess, name: &str, keys: &Keys) -> Result<
     dev.pm(&restore).await?.success()?;
     assert_eq!(keys.ask(&["get", &later]).await?, "1");
     dev.pm(&[
-        "service", "restore", name, "cache", "--yes", "--backup", "1",
+        "service", "restore", name, "cache", "--yes", "--backup", &made,
     ])
     .await?
     .success()?;
