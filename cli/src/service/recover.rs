@@ -118,6 +118,9 @@ fn in_words(windows: &[RecoveryWindow]) -> String {
         if window.is_open {
             return format!("since {from}");
         }
+        if window.until.0 < window.from.0.next_multiple_of(1000) {
+            return format!("at {}", window.until);
+        }
         format!("from {from} to {}", local(window.until))
     });
     words.collect::<Vec<_>>().join(", or ")

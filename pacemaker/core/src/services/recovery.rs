@@ -235,7 +235,11 @@ impl State {
         });
         let mut able: Vec<NodeId> = able.map(|node| node.node.id).collect();
         let own = self.server_of(order.application, &order.service);
-        able.sort_by_key(|node| Some(*node) != own.and_then(|server| server.data_node));
+        let own = own.and_then(|server| server.data_node);
+        able.sort_by_key(|node| Some(*node) != own);
+        // An upgrade uses programs that were installed after the agent described its node.
+        let undescribed = own.filter(|node| !able.contains(node) && !self.is_silent(*node));
+        able.extend(undescribed);
         able
     }
 }
