@@ -186,7 +186,7 @@ struct Written {
     command: String,
 }
 
-/// What the instances of a version have written outside of the paths that the application keeps.
+/// The files that the instances of a version have written outside of the paths that the application keeps.
 fn written(view: &ApplicationView, version: &VersionView) -> Option<Written> {
     let usages = instances(version).filter_map(|instance| instance.usage.as_ref());
     let mut sizes: BTreeMap<&str, u64> = BTreeMap::new();

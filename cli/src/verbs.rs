@@ -90,7 +90,7 @@ pub(crate) enum Verb {
     Restart(restart::RestartArguments),
     /// Make directories and files of an application persist across versions.
     ///
-    /// What the running instance has written there is carried over.
+    /// Files that the running instance has written there are carried over.
     Keep(keep::KeepArguments),
     /// Set up deployment with `git push`.
     #[command(subcommand)]

@@ -395,7 +395,7 @@ pub struct Usage {
     /// How many processes of this run were killed for exceeding the memory limit.
     #[serde(default)]
     pub killed: u64,
-    /// Where it has written files that do not persist, the largest first.
+    /// The paths to which it has written files that do not persist, the largest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unkept: Vec<UnkeptFiles>,
 }

@@ -33,7 +33,7 @@ pub const PATHS_MAX: usize = 64;
 /// Bytes of a kept path. Every version in the replicated state stores them.
 const PATH_MAX_BYTES: usize = 255;
 
-/// What keeping files costs, for notices.
+/// The cost of keeping files, for notices.
 pub const COST: &str = "all instances run on one machine, and requests wait during each deployment, because the old version stops before the new one starts";
 
 /// A path below the application's directory, without `.`, `..` or a leading slash.

@@ -21,13 +21,13 @@ use crate::id::{ApplicationId, ApplicationName, ServiceName};
 /// The directory with the live files, in the folder of a service.
 pub const LIVE_FILES: &str = "files";
 
-/// Where the client of a service sees the whole folder of each shared directory, under the service's name.
+/// The path at which the client of a service sees each shared directory's whole folder, under the service's name.
 pub const CLIENT_FOLDERS: &str = "/run/paasmaker/shared";
 
 /// Storage that an administrator offers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedStorage {
-    /// Where every node mounts it.
+    /// Its mount point on every node.
     pub mount_point: String,
     /// The ID of the cluster, because other clusters may use the same storage.
     pub cluster: String,
@@ -64,7 +64,7 @@ impl SharedStorage {
 pub struct SharedDirectory {
     /// The name of the service.
     pub service: ServiceName,
-    /// Where the storage must be mounted.
+    /// The mount point of the storage.
     pub mount_point: PathBuf,
     /// The path of the folder on every node.
     pub folder: PathBuf,

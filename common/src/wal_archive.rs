@@ -12,7 +12,7 @@ pub struct FilePart {
     pub path: String,
     /// The size of the whole file. Bytes that no part has are zero.
     pub size: u64,
-    /// Where the range begins.
+    /// The start of the range.
     pub offset: u64,
     /// The number of bytes.
     pub length: u64,

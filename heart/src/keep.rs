@@ -38,7 +38,7 @@ use record::KeepRecord;
 pub(crate) use record::{has_stale_mounts, save_replaced, save_replaced_of_all};
 pub(crate) use written::{check_no_lost_database, unkept_files};
 
-/// How long one step may take: enough to copy a hundred gigabytes.
+/// The time limit of one step: enough to copy a hundred gigabytes.
 const STEP_LIMIT: Span = Span::seconds(3600);
 
 /// One lock per application, so that its processes prepare their kept paths one after another.
@@ -59,7 +59,7 @@ pub(crate) struct Keeping<'a> {
     pub(crate) heart: &'a Shared,
     pub(crate) keep: &'a AssignedKeep,
     pub(crate) subject: &'a Subject,
-    /// Where it sees its package; none without a sandbox.
+    /// The path at which it sees its package; none without a sandbox.
     pub(crate) home: Option<&'a str>,
     /// The directory of its instance or build.
     pub(crate) directory: &'a WorkDirectory,

@@ -18,7 +18,7 @@ use tokio::sync::Semaphore;
 use crate::failure::failure;
 use crate::sandbox::{Mount, own_all};
 
-/// How long the storage may take to respond: enough for an automount.
+/// The time limit for the storage to respond: enough for an automount.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(30);
 
 /// Limits the threads that wait for storage that hangs, so that other applications still get one.

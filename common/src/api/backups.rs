@@ -62,7 +62,7 @@ pub struct BackupUploaded {
     pub number: u64,
 }
 
-/// How much of a backup a test restores.
+/// The part of a backup that a test restores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TestDepth {
@@ -77,13 +77,13 @@ pub enum TestDepth {
 pub struct TestRestore {
     /// The number of the backup.
     pub backup: u64,
-    /// How much of it was restored.
+    /// The part that was restored.
     pub depth: TestDepth,
     /// When the test ended.
     pub at: Timestamp,
-    /// How long it took, in milliseconds.
+    /// Its duration, in milliseconds.
     pub took: Span,
-    /// What the restored copy contained, such as `12 tables, 3401 rows`.
+    /// The contents of the restored copy, such as `12 tables, 3401 rows`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contents: Option<String>,
     /// Why it failed; omitted if it succeeded.

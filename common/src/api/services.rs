@@ -289,7 +289,7 @@ impl BackupView {
         self.expires.is_some() && self.occasion.is_none() && self.copy.is_none()
     }
 
-    /// Where it comes from: `scheduled`, `by laura`, `before an import`.
+    /// Its origin: `scheduled`, `by laura`, `before an import`.
     #[must_use]
     pub fn origin(&self) -> String {
         if let Some(copy) = &self.copy {

@@ -17,7 +17,7 @@ use super::{PASSWORD, ServerSettings, input, run};
 
 /// Options of a server that is tried. `pg_ctl` passes them to a shell, which expands the variable.
 const PRIVATE: &str = "-c listen_addresses= -c autovacuum=off -k \"$PGHOST\"";
-/// How long a server may take to start or stop, in seconds. After a crash, it reads its log again.
+/// The time limit for a server to start or stop, in seconds. After a crash, it reads its log again.
 const PATIENCE: &str = "86400";
 /// Overrides settings that an application may have given its database.
 const SESSION: &str = "-c search_path=pg_catalog -c role=none -c statement_timeout=0 -c lock_timeout=0 \

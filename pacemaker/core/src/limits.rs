@@ -71,7 +71,7 @@ pub const FINAL_BACKUPS_MAX: usize = 1_000;
 /// How long data is kept after a restore or an import has replaced it. People notice a wrong restore within days, and
 /// the data takes as much disk space as before.
 pub const REPLACED_DATA_KEPT: Span = Span::seconds(7 * 24 * 60 * 60);
-/// How far back a managed PostgreSQL can be recovered to any time: as far as the nightly backups reach.
+/// The window of point-in-time recovery: as far back as the nightly backups reach.
 pub const RECOVERY_WINDOW: Span = Span::seconds(7 * 24 * 60 * 60);
 /// Stored files in the archive of one service, of about 300 bytes of state each. A week of constant writes has 170
 /// merged files, up to 60 that are not merged yet, and its base backups.

@@ -138,7 +138,7 @@ impl Archiver {
         }
     }
 
-    /// How much log may wait on a server. It is a power of two, so that the setting rarely changes.
+    /// The limit for the log that waits on a server. It is a power of two, so that the setting rarely changes.
     async fn waiting_megabytes(&self, (application, service): &ServiceKey) -> u64 {
         let heard = self.keeper.leader.sightings_here().await.ok();
         let find = |state: &State| state.node_of_data(*application, service);

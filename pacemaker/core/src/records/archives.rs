@@ -13,7 +13,7 @@ use crate::records::backups::Backup;
 pub struct Archive {
     /// Oldest first.
     pub chains: Vec<Chain>,
-    /// Where the newest chain continues. None if it cannot be continued.
+    /// The position at which the newest chain continues. None if it cannot be continued.
     pub head: Option<LogHead>,
     /// Why archiving fails.
     pub failure: Option<String>,
@@ -32,7 +32,7 @@ pub struct Chain {
     pub database: String,
     /// The base backup, then the log. They have no numbers. With each file, the times up to its `at` can be recovered.
     pub files: Vec<Backup>,
-    /// How many of the last files have not been merged yet.
+    /// The number of recent files that have not been merged yet.
     pub unmerged: usize,
 }
 
@@ -45,7 +45,7 @@ pub struct LogHead {
     pub position: u64,
     /// The digest of the last archived bytes. It differs on a server whose disk was reset to an earlier state.
     pub tail: Digest,
-    /// How many transactions had ended. While this stays the same, the database has not changed.
+    /// The number of finished transactions. While this stays the same, the database has not changed.
     pub transactions: u64,
 }
 

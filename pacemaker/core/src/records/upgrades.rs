@@ -21,7 +21,7 @@ pub struct Upgrade {
     pub last_backup: u64,
     /// Why the switch failed. It is reported when the server runs again.
     pub failure: Option<String>,
-    /// Who requested it.
+    /// The user who requested it.
     pub by: Option<String>,
 }
 

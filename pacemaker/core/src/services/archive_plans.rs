@@ -1,4 +1,4 @@
-//! What the leader must archive next, and the problems of archives.
+//! The next work on each archive, and the problems of archives.
 
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::POSTGRES;
@@ -21,10 +21,10 @@ const BASE_INTERVAL: Span = Span::seconds(24 * 60 * 60);
 const MERGED_FILES: usize = 60;
 /// Files are merged earlier when they have this size together, so that the result fits into a package.
 const MERGED_BYTES: u64 = 64 << 20;
-/// How long a gap is reported: long enough for someone to see it after a night.
+/// The time for which a gap is reported: long enough for someone to see it after a night.
 const GAP_REPORTED: Span = Span::seconds(24 * 60 * 60);
 
-/// What the leader must do with the log of a server.
+/// The goal for the log of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ArchiveGoal {
     /// Archive it.

@@ -28,7 +28,7 @@ pub struct NoteArchive {
     pub application: ApplicationId,
     /// The service.
     pub service: ServiceName,
-    /// What happened.
+    /// The event.
     pub event: Box<ArchiveEvent>,
 }
 
@@ -39,7 +39,7 @@ pub enum ArchiveEvent {
     Base {
         /// The chain, with the base backup as its only file.
         chain: Chain,
-        /// Where it continues.
+        /// The position at which it continues.
         head: LogHead,
     },
     /// More log continues the newest chain.
@@ -139,7 +139,7 @@ impl Archive {
 }
 
 impl Backups {
-    /// How many of the oldest chains are too old, or exceed the limits. The newest one only expires if backups are
+    /// Counts the oldest chains that are too old, or exceed the limits. The newest one only expires if backups are
     /// turned off, and none does during a recovery.
     #[must_use]
     pub fn expired_chains(&self, now: Timestamp) -> usize {

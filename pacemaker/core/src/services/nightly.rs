@@ -25,7 +25,7 @@ const DAY: Span = Span::seconds(24 * 3_600);
 const NIGHT_BEGINS: Span = HOUR;
 const NIGHT_LASTS: Span = Span::seconds(4 * 3_600);
 
-/// How the failure of a backup that does not fit ends. It would fail again, so it is not repeated before the next night.
+/// The end of the message about a backup that does not fit. Such a backup is not repeated before the next night.
 pub const NO_ROOM: &str = "store backups in a bucket (`pm service store`)";
 
 /// The disk space that nightly backups take on each pacemaker, in bytes.

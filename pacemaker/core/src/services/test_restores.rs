@@ -36,7 +36,7 @@ pub struct DueTest {
     pub service: ServiceName,
     /// The backup.
     pub backup: Backup,
-    /// How much of it to restore.
+    /// The part to restore.
     pub depth: TestDepth,
     /// True if the test should wait while the machine of the service is busy.
     pub can_wait: bool,

@@ -21,7 +21,7 @@ pub struct AddUpload {
     pub service: ServiceName,
     /// The bytes.
     pub content: PackageReference,
-    /// Where they are.
+    /// Their location.
     pub place: BackupLocation,
     /// Their size without compression.
     pub restored_size: Option<u64>,

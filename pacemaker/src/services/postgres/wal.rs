@@ -32,7 +32,7 @@ const PART_BYTES: u64 = 256 << 10;
 const PARTS_AT_ONCE: usize = 16;
 /// Bytes at the end of the archived log that identify it: several records with their checksums.
 const TAIL_BYTES: u64 = 256;
-/// How long a query may take. The slowest one waits for a checkpoint.
+/// The time limit of a query. The slowest one waits for a checkpoint.
 const QUERY_LIMIT: Duration = Duration::from_secs(600);
 /// The number of transactions that have ended, whether they were committed or not.
 const TRANSACTIONS: &str = "(SELECT pg_snapshot_xmax(s)::text::bigint - (SELECT count(*) FROM pg_snapshot_xip(s)) \
@@ -58,7 +58,7 @@ pub(crate) struct WalReader {
 pub(crate) struct LogState {
     /// The server's time.
     pub(crate) at: Timestamp,
-    /// How many transactions had ended by then.
+    /// The number of transactions that had ended by then.
     pub(crate) transactions: u64,
     /// The end of the log on disk. The bytes before it never change.
     pub(crate) position: u64,

@@ -9,7 +9,7 @@ use common::manifest::extensions::EXTENSIONS;
 pub(super) struct Extensions {
     /// The schema of each installed extension; empty for those that the application may create.
     usable: HashMap<String, String>,
-    /// What the user can do about each difference.
+    /// Advice for the user about each difference.
     pub(super) advice: Vec<String>,
 }
 
