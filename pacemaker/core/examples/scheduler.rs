@@ -38,7 +38,7 @@ use pacemaker_core::records::cluster::ClusterSettings;
 const ZONES: u64 = 50;
 /// How often each change is repeated.
 const CHANGES: usize = 200;
-/// How long ticks are repeated: the kernel counts processor time in steps of some milliseconds.
+/// The time for which ticks are repeated: the kernel counts processor time in steps of some milliseconds.
 const TICK_SECONDS: f64 = 0.3;
 
 fn main() {

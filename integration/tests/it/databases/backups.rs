@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::{MYSQL, POSTGRES, application, piped, servers};
 use crate::support::deploy;
 
-/// How a user writes and reads a kind of service with `pm service shell`.
+/// The commands that write and read a kind of service in `pm service shell`.
 struct ServiceKind {
     plugin: &'static str,
     /// Stores the word `first`.
@@ -17,7 +17,7 @@ struct ServiceKind {
     /// Replaces the word with `WORD`.
     write: &'static str,
     read: &'static str,
-    /// What a test restore finds.
+    /// The contents that a test restore reports.
     contents: &'static str,
 }
 

@@ -161,7 +161,7 @@ async fn upgrade_on_a_full_disk_leaves_the_old_server_serving() -> Result<()> {
         fs::write(disk.ballast(), "")?;
         writer.goes_on(1).await?;
         if failure.is_none() {
-            // The last steps may need no more space.
+            // The last steps may not need additional space.
             break;
         }
         assert_eq!(machine.major().await?, machine.old);

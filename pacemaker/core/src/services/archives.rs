@@ -4,7 +4,7 @@
 //! Base ─► a new chain ─► Log, each minute with changes ─► the files of an hour are merged ─► after a week: dropped
 //! ```
 //! `archive_plans` says what the leader must archive next, and `recovery` turns a time into a backup. The files are
-//! stored like backups, and are deleted like them when no chain has them any more.
+//! stored like backups, and are deleted like them once they belong to no chain.
 
 use common::id::{ApplicationId, ServiceName};
 use common::time::Timestamp;

@@ -22,7 +22,7 @@ use crate::support::deploy;
 
 /// The newer major version.
 pub(super) const NEW: &str = "17";
-/// Where `.ci/run` installs it. Sandboxes can see this directory, but hearts do not search it.
+/// The directory in which `.ci/run` installs it. Sandboxes can see this directory, but hearts do not search it.
 const NEW_PROGRAMS: &str = "/opt/paasmaker-tests/postgresql-17";
 /// Has an index whose order depends on ICU, an extension, and a large object.
 const CONTENT: &str = "CREATE EXTENSION citext; CREATE TABLE words (word text PRIMARY KEY, other citext); \

@@ -75,7 +75,7 @@ fn log(world: &mut World) -> ArchiveEvent {
     }
 }
 
-/// What the leader does after a time with changes.
+/// Does the leader's work after a period with changes.
 fn round(world: &mut World, after: Span) {
     world.now = world.now.after(after);
     let event = log(world);
