@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use common::api::statistics::{APPLICATIONS, NODES, Point, SeriesOf, Statistics, StatisticsQuery};
 use common::api::tokens::{CREATE, CreateToken};
 use common::digest::Digest;
-use common::id::WorkspaceStub;
+use common::id::{NodeId, WorkspaceStub};
 use common::rights::UserRole;
 use integration::{ALL_ROLES, NamespaceCluster, TestApp, eventually};
 use pacemaker_client::{Client, Error};
@@ -29,15 +29,16 @@ fn points(statistics: &Statistics) -> impl Iterator<Item = &Point> {
     statistics.series.iter().flat_map(|series| &series.points)
 }
 
-/// Waits until a machine's pacemaker tells of all errors.
-async fn tells(cluster: &NamespaceCluster, machine: u8) -> Result<Statistics> {
+/// Waits until a machine's pacemaker reports all errors, and these nodes as silent. A pacemaker reuses its last answer
+/// for some seconds.
+async fn tells(cluster: &NamespaceCluster, machine: u8, silent: &[NodeId]) -> Result<Statistics> {
     let client = cluster.client_of(machine)?;
     eventually(
         &format!("machine {machine} tells of the errors"),
         || async {
             let statistics = ask(&client).await.ok()?;
             let errors: u64 = points(&statistics).map(|point| point.errors).sum();
-            (errors == ERRORS).then_some(statistics)
+            (errors == ERRORS && statistics.silent == silent).then_some(statistics)
         },
     )
     .await
@@ -83,8 +84,7 @@ async fn what_an_application_does_is_told_by_every_pacemaker_also_when_one_is_lo
     }
     cluster.get(entrance, APPLICATION, "/slow").await?;
 
-    let statistics = tells(&cluster, other).await?;
-    ensure!(statistics.silent.is_empty(), "{statistics:?}");
+    let statistics = tells(&cluster, other, &[]).await?;
     ensure!(statistics.series.len() == 2, "{statistics:?}");
     let instances = cluster.instances(APPLICATION).await?;
     for series in &statistics.series {
@@ -108,11 +108,7 @@ async fn what_an_application_does_is_told_by_every_pacemaker_also_when_one_is_lo
 
     cluster.kill_agent(leader)?;
     for machine in [entrance, other] {
-        let statistics = tells(&cluster, machine).await?;
-        ensure!(
-            statistics.silent == [cluster.node(leader)?],
-            "{statistics:?}"
-        );
+        tells(&cluster, machine, &[cluster.node(leader)?]).await?;
     }
     cluster.start_agent(leader)?;
     cluster.all_take_part().await?;
@@ -120,7 +116,7 @@ async fn what_an_application_does_is_told_by_every_pacemaker_also_when_one_is_lo
     cluster.end_agent(entrance).await?;
     cluster.start_agent(entrance)?;
     cluster.all_take_part().await?;
-    tells(&cluster, other).await?;
+    tells(&cluster, other, &[]).await?;
     cluster.passed();
     Ok(())
 }
