@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Stdio;
 
 use serde_json::Value;
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Command;
 
 /// The longest answer in bytes: credentials have a few lines.
@@ -39,19 +39,43 @@ pub(crate) async fn ask(program: &Path, word: &str, question: &Value) -> io::Res
             _ => Err(error),
         })?;
     }
-    let ended = child.wait_with_output().await?;
-    let name = program.file_name().unwrap_or(program.as_os_str()).display();
-    if !ended.status.success() {
-        let said = String::from_utf8_lossy(&ended.stderr);
+    let name = program.file_name().unwrap_or(program.as_os_str());
+    let name = name.to_string_lossy();
+    let (output, errors) = (child.stdout.take(), child.stderr.take());
+    let answer = async {
+        let (answer, _) = read_start(output).await?;
+        if answer.len() > ANSWER_MAX_BYTES {
+            let why = format!("`{name} {word}` printed more than {ANSWER_MAX_BYTES} bytes");
+            return Err(io::Error::other(why));
+        }
+        Ok(answer)
+    };
+    let said = async {
+        let (said, rest) = read_start(errors).await?;
+        // A verbose program must not block on a full pipe.
+        if let Some(mut rest) = rest {
+            tokio::io::copy(&mut rest, &mut tokio::io::sink()).await?;
+        }
+        Ok(said)
+    };
+    let (answer, said, status) = tokio::try_join!(answer, said, child.wait())?;
+    if !status.success() {
+        let said = String::from_utf8_lossy(&said);
         let said: String = said.trim().chars().take(WORDS_MAX_CHARACTERS).collect();
-        let why = format!("`{name} {word}` failed with {}: {said}", ended.status);
+        let why = format!("`{name} {word}` failed with {status}: {said}");
         return Err(io::Error::other(why));
     }
-    if ended.stdout.len() > ANSWER_MAX_BYTES {
-        let why = format!("`{name} {word}` printed more than {ANSWER_MAX_BYTES} bytes");
-        return Err(io::Error::other(why));
+    Ok(answer)
+}
+
+/// Reads at most one byte more than the longest answer. Also returns the pipe, which has the rest.
+async fn read_start<R: AsyncRead + Unpin>(mut pipe: Option<R>) -> io::Result<(Vec<u8>, Option<R>)> {
+    let mut bytes = Vec::new();
+    if let Some(pipe) = &mut pipe {
+        let mut start = pipe.take(ANSWER_MAX_BYTES as u64 + 1);
+        start.read_to_end(&mut bytes).await?;
     }
-    Ok(ended.stdout)
+    Ok((bytes, pipe))
 }
 
 /// The program could not be started.
@@ -61,4 +85,30 @@ pub(crate) fn absent(program: &Path, error: &io::Error) -> io::Error {
         program.display()
     );
     io::Error::new(error.kind(), why)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs a script as a hook: `sh` takes its path as the word.
+    async fn run(script: &str) -> io::Result<Vec<u8>> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, script).unwrap();
+        ask(Path::new("sh"), file.path().to_str().unwrap(), &Value::Null).await
+    }
+
+    #[tokio::test]
+    async fn hook_that_prints_without_end_is_refused() {
+        let error = run("exec yes").await.unwrap_err();
+
+        assert!(error.to_string().contains("printed more than"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn hook_may_write_much_to_its_error_output() {
+        let answer = run("head -c 1000000 /dev/zero >&2 && echo done").await;
+
+        assert_eq!(answer.unwrap(), b"done\n");
+    }
 }
