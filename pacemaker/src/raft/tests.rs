@@ -126,6 +126,28 @@ async fn damaged_log_is_refused() {
 }
 
 #[tokio::test]
+async fn log_of_a_newer_version_is_not_called_damaged() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut log = open(&directory).unwrap();
+    let node = common::id::NodeId(1);
+    let command = Command::DrainNode(pacemaker_core::command::DrainNode { node });
+    let proposal = Proposal::new(Timestamp(1), Arc::new(command));
+    let mut entry = Entry::new(log_id(0), EntryPayload::Normal(proposal));
+    let newer = serde_json::json!({
+        "term": 1, "index": 0, "body": {"Command": {"now": 1, "command": {"FromTheFuture": {}}}},
+    });
+    super::types::attach(&mut entry, &super::types::encode(&newer).unwrap().into());
+    let (sent, flushed) = TypeConfig::oneshot::<io::Result<()>>();
+    log.append([entry], IOFlushed::signal(sent)).await.unwrap();
+    flushed.await.unwrap().unwrap();
+    drop(log);
+
+    let refused = open(&directory).map(drop).unwrap_err();
+
+    assert!(matches!(refused, OpenError::Newer { .. }), "{refused}");
+}
+
+#[tokio::test]
 async fn end_of_a_log_that_is_torn_is_cut_off() {
     let directory = tempfile::tempdir().unwrap();
     let mut log = open(&directory).unwrap();

@@ -29,6 +29,11 @@ pub(super) struct Summary {
     pub(super) committed: Vec<u8>,
 }
 
+/// A record of a type that came with a later version.
+#[derive(Debug, thiserror::Error)]
+#[error("this version of pm does not know records of type {0}")]
+pub(super) struct UnknownRecord(u8);
+
 /// A decoded record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Record<'a> {
@@ -142,11 +147,7 @@ pub(super) fn read(
                 id: rest.bytes()?,
             },
             COMMITTED => Record::Committed(rest.bytes()?),
-            other => {
-                return Err(damaged(format!(
-                    "this version of pm does not know records of type {other}"
-                )));
-            }
+            other => return Err(damaged(UnknownRecord(other))),
         };
         each(record)?;
     }

@@ -9,7 +9,7 @@ use super::disk::Disk;
 use super::frame::{self, HEAD_BYTES, SegmentScan};
 use super::journal::{Journal, Lengths};
 use super::locations::{EntryLocation, EntryLocations};
-use super::record::{self, Record, Summary};
+use super::record::{self, Record, Summary, UnknownRecord};
 use super::segments::{Directory, FORMAT_VERSION, Segments};
 use super::tail::Tail;
 use crate::peer::{StoredLogId, StoredVote};
@@ -30,6 +30,15 @@ pub(crate) enum OpenError {
         /// Its directory.
         path: PathBuf,
         /// What was found.
+        #[source]
+        source: io::Error,
+    },
+    /// It is intact, but has records that this version of `pm` does not know.
+    #[error("the log {} was written by a newer version of pm, and this version cannot read it: install the newer pm again, and keep the data directory as it is", path.display())]
+    Newer {
+        /// Its directory.
+        path: PathBuf,
+        /// What this version does not know.
         #[source]
         source: io::Error,
     },
@@ -76,6 +85,7 @@ pub(super) fn open_segments(
         let path = path.to_owned();
         // A disk that fails says nothing about the log, so nobody may be told to remove the log.
         match source.kind() {
+            _ if is_from_newer_version(&source) => OpenError::Newer { path, source },
             io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
                 OpenError::Damaged { path, source }
             }
@@ -85,6 +95,12 @@ pub(super) fn open_segments(
     Replay::of(segments.as_ref(), salt)
         .and_then(|replay| replay.open(segments, salt, lengths))
         .map_err(failed)
+}
+
+/// True if a record has the right checksum, but this version cannot decode it.
+fn is_from_newer_version(error: &io::Error) -> bool {
+    let cause = error.get_ref();
+    cause.is_some_and(|cause| cause.is::<rmp_serde::decode::Error>() || cause.is::<UnknownRecord>())
 }
 
 /// The log as read from its segments, one after the other.
