@@ -14,6 +14,17 @@ groups:
             `systemctl status paasmaker` on it. Its applications are started elsewhere meanwhile.
           manual: docs/administration.md#when-something-is-wrong
 
+      - alert: PaasmakerTokenRefused
+        expr: max by (job) (pm_scrape_token_refused) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            The token of this job was revoked, has expired or lacks a role for the cluster, so its series no longer name
+            applications. Create another with `pm token create NAME --role viewer`, and put it into `credentials_file`.
+          manual: docs/administration.md#metrics-and-alerts
+
       - alert: PaasmakerNodeDown
         expr: max by (job) (pm_pacemaker_nodes{state="down"}) > 0
         for: 5m

@@ -14,7 +14,7 @@ scrape_configs:
       ca_file: /etc/prometheus/paasmaker-ca.pem
       # In the certificate of every node.
       server_name: paasmaker
-    # Without this, all applications are one sum. With an administrator's token, each has series of its own.
+    # Without this, all applications are one sum. With a token of the role `viewer`, each has its own series.
     # authorization:
     #   credentials_file: /etc/prometheus/paasmaker-token
     static_configs:

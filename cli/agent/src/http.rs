@@ -31,7 +31,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt as _;
 
-use crate::http::readers::Readers;
+use crate::http::readers::{MetricsAccess, Readers};
 use crate::statistics::Statistics;
 
 /// The content type of Prometheus' text format, as `OpenMetrics` defines it.
@@ -184,10 +184,7 @@ impl Port {
             .route(
                 "/metrics",
                 get(move |headers: HeaderMap| async move {
-                    match readers.names_for(&headers).await {
-                        Ok(names) => metrics.metrics(names),
-                        Err(refusal) => refuse(*refusal),
-                    }
+                    metrics.metrics(readers.access_for(&headers).await)
                 }),
             )
             .merge(statistics::routes(statistics, gate))
@@ -220,14 +217,15 @@ impl Port {
         self.pass(request).await
     }
 
-    fn metrics(&self, names: Names) -> Response {
+    fn metrics(&self, access: MetricsAccess) -> Response {
         let served = self.served.borrow().clone();
         let missing = served.expected.iter().chain(&served.missing);
         let running = served.roles.iter().map(|role| (role.name, true));
         let mut text = machine::roles(running.chain(missing.map(|role| (*role, false))));
+        text += &machine::token(access);
         let of_roles = served.roles.iter().map(|role| &role.metrics);
         for metrics in of_roles.chain(&served.machine) {
-            text += &metrics(names);
+            text += &metrics(access.names());
         }
         text.push_str("# EOF\n");
         ([(header::CONTENT_TYPE, METRICS_CONTENT_TYPE)], text).into_response()
@@ -293,17 +291,13 @@ fn not_found(path: &str) -> Response {
 }
 
 fn problem(status: StatusCode, code: &str, title: &str, detail: String) -> Response {
-    refuse(Problem {
+    let body = Problem {
         status: status.as_u16(),
         code: code.to_owned(),
         title: title.to_owned(),
         detail,
         faults: Vec::new(),
-    })
-}
-
-fn refuse(body: Problem) -> Response {
-    let status = StatusCode::from_u16(body.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    };
     let mut response = (status, Json(body)).into_response();
     response.headers_mut().insert(
         header::CONTENT_TYPE,

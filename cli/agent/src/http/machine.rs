@@ -4,6 +4,8 @@ use std::path::Path;
 
 use pacemaker_client::tls::Tls;
 
+use super::readers::MetricsAccess;
+
 /// The text for a scrape, without unreadable values.
 pub(super) fn metrics(data: &Path, tls: Option<&Tls>) -> String {
     let mut text = String::new();
@@ -41,6 +43,15 @@ pub(super) fn roles<'a>(roles: impl Iterator<Item = (&'a str, bool)>) -> String 
         );
     }
     text
+}
+
+/// Whether the token of this scrape was refused.
+pub(super) fn token(access: MetricsAccess) -> String {
+    gauge(
+        "pm_scrape_token_refused",
+        "1 if the token of this scrape was refused, so that it has only totals",
+        u64::from(access == MetricsAccess::TokenRefused),
+    )
 }
 
 fn gauge(name: &str, help: &str, value: u64) -> String {

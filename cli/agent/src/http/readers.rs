@@ -1,4 +1,4 @@
-//! Decides who may see names in `/metrics`: administrators with their token. Everyone else sees only totals.
+//! Decides who may see names in `/metrics`: users with a token for the cluster. Everyone else sees only totals.
 //!
 //! The pacemakers check tokens. While none responds, the last accepted token stays valid, because that is when
 //! administrators need the metrics most.
@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
-use common::api::Problem;
 use common::digest::Digest;
 use common::metrics::Names;
 use host::error_chain;
@@ -18,6 +17,26 @@ use tokio::time::timeout;
 
 /// The timeout for the pacemakers; Prometheus waits for ten seconds.
 const PATIENCE: Duration = Duration::from_secs(2);
+
+/// What a scrape may see.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum MetricsAccess {
+    /// Series for each application.
+    Named,
+    /// Only totals.
+    Totals,
+    /// Only totals, because its token was refused. To Prometheus, an error would look like a dead machine.
+    TokenRefused,
+}
+
+impl MetricsAccess {
+    pub(super) fn names(self) -> Names {
+        match self {
+            Self::Named => Names::Shown,
+            Self::Totals | Self::TokenRefused => Names::Hidden,
+        }
+    }
+}
 
 /// Checks tokens with the pacemakers.
 #[derive(Clone, Debug)]
@@ -37,10 +56,10 @@ impl Readers {
         }
     }
 
-    /// Decides whether the sender of these headers may see names; refuses a token that is not for the whole cluster.
-    pub(super) async fn names_for(&self, headers: &HeaderMap) -> Result<Names, Box<Problem>> {
+    /// Decides whether the sender of these headers may see names, which needs a token for the whole cluster.
+    pub(super) async fn access_for(&self, headers: &HeaderMap) -> MetricsAccess {
         let Some(token) = bearer(headers) else {
-            return Ok(Names::Hidden);
+            return MetricsAccess::Totals;
         };
         let digest = Digest::of(token.as_bytes());
         let answer = timeout(PATIENCE, self.ask(token)).await;
@@ -48,22 +67,22 @@ impl Readers {
         match answer {
             Ok(Ok(())) => {
                 *taken = Some(digest);
-                return Ok(Names::Shown);
+                return MetricsAccess::Named;
             }
             Ok(Err(Error::Refused { problem, .. })) if problem.status < 500 => {
                 taken.take_if(|taken| *taken == digest);
-                return Err(problem);
+                return MetricsAccess::TokenRefused;
             }
             Ok(Err(error)) => {
                 tracing::debug!(error = error_chain(&error), "could not check a token");
             }
             Err(_) => tracing::debug!("could not check a token: no pacemaker responded in time"),
         }
-        Ok(if taken.as_ref() == Some(&digest) {
-            Names::Shown
+        if taken.as_ref() == Some(&digest) {
+            MetricsAccess::Named
         } else {
-            Names::Hidden
-        })
+            MetricsAccess::Totals
+        }
     }
 
     /// Requests something that requires access to the whole cluster.
@@ -115,19 +134,21 @@ mod tests {
         let mut pacemaker = JoinSet::new();
         pacemaker.spawn(async { axum::serve(listener, routes).await.unwrap() });
         let readers = Readers::new(Client::new(&[url], "a node's").unwrap(), None);
-        let names_for = async |authorization: &str| {
+        let access_for = async |authorization: &str| {
             let headers = HeaderMap::from_iter([(AUTHORIZATION, authorization.parse().unwrap())]);
-            let names = readers.names_for(&headers).await;
-            names.map_err(|refusal| refusal.status)
+            readers.access_for(&headers).await
         };
 
-        assert_eq!(names_for("Bearer right").await, Ok(Names::Shown));
-        assert_eq!(names_for("Bearer wrong").await, Err(401));
+        assert_eq!(access_for("Bearer right").await, MetricsAccess::Named);
+        assert_eq!(
+            access_for("Bearer wrong").await,
+            MetricsAccess::TokenRefused
+        );
         // Scrapers may send credentials that are not a token.
-        assert_eq!(names_for("Basic cmlnaHQ6").await, Ok(Names::Hidden));
+        assert_eq!(access_for("Basic cmlnaHQ6").await, MetricsAccess::Totals);
         pacemaker.shutdown().await;
 
-        assert_eq!(names_for("Bearer right").await, Ok(Names::Shown));
-        assert_eq!(names_for("Bearer wrong").await, Ok(Names::Hidden));
+        assert_eq!(access_for("Bearer right").await, MetricsAccess::Named);
+        assert_eq!(access_for("Bearer wrong").await, MetricsAccess::Totals);
     }
 }

@@ -13,7 +13,7 @@ async fn ask(port: &Port, path: &str) -> Response {
 }
 
 async fn scrape(port: &Port) -> String {
-    let body = port.metrics(Names::Hidden).into_body();
+    let body = port.metrics(MetricsAccess::Totals).into_body();
     let bytes = axum::body::to_bytes(body, 10_000).await.unwrap();
     String::from_utf8(bytes.to_vec()).unwrap()
 }
