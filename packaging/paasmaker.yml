@@ -3,8 +3,7 @@
 
 data_dir: /var/lib/paasmaker
 
-# The roles of this machine. By default, it joins with all three, which its join token must allow, and then keeps the roles
-# that it joined with.
+# The roles of this machine. By default, it has those of its join token.
 # roles: [pacemaker, heart, router]
 
 # The address at which other machines reach this one. By default, this is the local address that leads to them, with

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use common::api::JoinAnswer;
 use common::join_token::JoinToken;
+use common::node::{NodeDescription, Role};
 use host::error_chain;
 use pacemaker_client::tls::{NodeIdentity, TlsError};
 use pacemaker_client::{JoinError, join};
@@ -21,6 +23,17 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const INTERVAL: Duration = Duration::from_millis(500);
 const DOING: &str = "join the cluster";
 
+/// What a machine without `roles` asks for if its token does not grant all three. A token does not show its roles, and
+/// a refusal does not use it up. Larger sets come first, so the first one that is accepted is exactly the token's.
+const FEWER_ROLES: [&[Role]; 6] = [
+    &[Role::Heart, Role::Router],
+    &[Role::Pacemaker, Role::Heart],
+    &[Role::Pacemaker, Role::Router],
+    &[Role::Heart],
+    &[Role::Router],
+    &[Role::Pacemaker],
+];
+
 /// Joins the cluster of the join token `text`, and saves what the cluster returns.
 pub(crate) async fn run(
     directory: &NodeDirectory,
@@ -31,38 +44,26 @@ pub(crate) async fn run(
     let token: JoinToken = text
         .parse()
         .map_err(|error| Error::new(DOING, Reason::Token(error)))?;
-    let plan = NodePlan::new(settings.clone(), &token.endpoints)?;
+    let mut plan = NodePlan::new(settings.clone(), &token.endpoints)?;
     let _port = bind(plan.listen)?;
     let mut record = directory.record()?;
-    let description = plan.description(&record.key);
-    let (identity, answer) = {
-        let deadline = Instant::now() + PATIENCE;
-        let mut interval = tokio::time::interval(INTERVAL);
-        let mut is_told = false;
-        loop {
-            interval.tick().await;
-            match join(&token, &description).await {
-                Ok(joined) => break joined,
-                Err(error) if is_worth_another(&error) && Instant::now() < deadline => {
-                    if !std::mem::replace(&mut is_told, true) {
-                        tracing::warn!(
-                            error = error_chain(&error),
-                            endpoints = ?token.endpoints,
-                            "could not join the cluster: retrying for up to {} s",
-                            PATIENCE.as_secs()
-                        );
-                    }
-                }
-                Err(error) => {
-                    let reason = Reason::Join {
-                        endpoints: token.endpoints,
-                        source: Box::new(error),
-                    };
-                    return Err(Error::new(DOING, reason));
-                }
+    let mut joined = ask(&token, &plan.description(&record.key)).await;
+    if settings.roles.is_none() {
+        for roles in FEWER_ROLES {
+            if !joined.as_ref().is_err_and(lacks_roles) {
+                break;
             }
+            plan.roles = roles.iter().copied().collect();
+            joined = ask(&token, &plan.description(&record.key)).await;
         }
-    };
+    }
+    let (identity, answer) = joined.map_err(|error| {
+        let reason = Reason::Join {
+            endpoints: token.endpoints,
+            source: Box::new(error),
+        };
+        Error::new(DOING, reason)
+    })?;
     record.node = Some(identity.node);
     record.remember(given.clone(), &plan);
     directory.keep_record(&record)?;
@@ -70,6 +71,41 @@ pub(crate) async fn run(
     // This must come last: it makes the machine a node of the cluster.
     directory.keep_identity(&identity, answer.authority_key.as_deref())?;
     Ok(identity)
+}
+
+/// Asks to join, and repeats that for a while if no pacemaker responds.
+async fn ask(
+    token: &JoinToken,
+    description: &NodeDescription,
+) -> Result<(NodeIdentity, JoinAnswer), JoinError> {
+    let deadline = Instant::now() + PATIENCE;
+    let mut interval = tokio::time::interval(INTERVAL);
+    let mut has_warned = false;
+    loop {
+        interval.tick().await;
+        match join(token, description).await {
+            Err(error) if is_worth_another(&error) && Instant::now() < deadline => {
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!(
+                        error = error_chain(&error),
+                        endpoints = ?token.endpoints,
+                        "could not join the cluster: retrying for up to {} s",
+                        PATIENCE.as_secs()
+                    );
+                }
+            }
+            joined => return joined,
+        }
+    }
+}
+
+/// True if the token is valid, but not for these roles. All refusals of a token have the same code.
+fn lacks_roles(error: &JoinError) -> bool {
+    let JoinError::Refused(error) = error else {
+        return false;
+    };
+    let problem = error.problem();
+    problem.is_some_and(|one| one.code == "token_refused" && one.detail.contains("the roles"))
 }
 
 fn is_worth_another(error: &JoinError) -> bool {
