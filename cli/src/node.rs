@@ -33,6 +33,9 @@ pub(crate) enum NodeVerb {
         /// Return immediately instead of waiting.
         #[arg(long)]
         detach: bool,
+        /// Skip the confirmation prompt before the only machine that takes instances is drained.
+        #[arg(long)]
+        yes: bool,
     },
     /// Let a drained node take instances again.
     Undrain {
@@ -64,8 +67,12 @@ pub(crate) async fn run(connection: &Connection, verb: &NodeVerb) -> Result<(), 
     match verb {
         NodeVerb::List => list(connection).await,
         NodeVerb::Show { node } => show(connection, connection.node(node).await?).await,
-        NodeVerb::Drain { node, detach } => {
-            drain::run(connection, connection.node(node).await?, *detach).await
+        NodeVerb::Drain { node, detach, yes } => {
+            let node = connection.node(node).await?;
+            if !yes {
+                drain::confirm_if_last(connection, node).await?;
+            }
+            drain::run(connection, node, *detach).await
         }
         NodeVerb::Undrain { node } => undrain(connection, connection.node(node).await?).await,
         NodeVerb::Remove { node, lose_data } => {

@@ -1,5 +1,6 @@
 //! `pm node drain`: starts to drain a node, and waits until it is empty.
 
+use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
 use common::api::NodeView;
@@ -9,6 +10,7 @@ use common::node::{NodeState, Role};
 use common::time::Span;
 use tokio::time::{Instant, MissedTickBehavior};
 
+use crate::confirm;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
 use crate::follow::INTERRUPTED;
@@ -24,6 +26,33 @@ const UNREACHABLE_LIMIT: Duration = Duration::from_secs(60);
 const SILENT: Span = Span::seconds(2);
 /// After this time without progress, a hint is printed. It is longer than most applications take to start.
 const STANDSTILL: Duration = Duration::from_secs(10);
+
+/// Asks before the last node that takes instances is drained. Without a terminal, it only warns, because scripts that
+/// were written before there was a question must keep working.
+pub(crate) async fn confirm_if_last(
+    connection: &Connection,
+    node: NodeId,
+) -> Result<(), CommandError> {
+    let doing = format!("drain node {node}");
+    let nodes = connection.client.nodes().await;
+    let nodes = nodes.map_err(connection.failed(doing.clone()))?;
+    let taking = nodes
+        .iter()
+        .filter(|one| one.state == NodeState::Active)
+        .filter(|one| one.description.roles.contains(&Role::Heart));
+    if !taking.map(|one| one.id).eq([node]) {
+        return Ok(());
+    }
+    let happens = format!(
+        "Node {node} is the only machine that takes instances. Its instances cannot move, and nothing new can start until you run `pm node undrain {node}`."
+    );
+    if !io::stdin().is_terminal() {
+        connection.progress.line(&happens);
+        return Ok(());
+    }
+    let sure = format!("pm node drain {node} --yes");
+    confirm::ask(&happens, &node.to_string(), &doing, &sure)
+}
 
 /// Drains a node, and waits until it is empty unless `detach` is set.
 pub(crate) async fn run(

@@ -436,6 +436,49 @@ impl Admin {
 }
 
 #[tokio::test]
+async fn machine_without_roles_gets_those_of_its_token() -> Result<()> {
+    let mut admin = Admin::new()?;
+    admin.init().await?;
+    admin.start(1)?;
+    admin.lists(1).await?;
+    let token = admin
+        .json(&["cluster", "token", "--roles", "router"])
+        .await?;
+
+    admin.join(2, &format!("pm agent --join {}", text(&token["token"])?))?;
+
+    let nodes = admin.lists(2).await?;
+    assert_eq!(
+        nodes[1]["description"]["roles"],
+        serde_json::json!(["router"])
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn drain_of_the_only_machine_asks_on_a_terminal_and_warns_in_a_script() -> Result<()> {
+    let mut admin = Admin::new()?;
+    admin.init().await?;
+    admin.start(1)?;
+    admin.lists(1).await?;
+    let terminal = nix::pty::openpty(None, None)?;
+    nix::unistd::write(&terminal.master, b"no\n")?;
+
+    let asked = Command::new(pm_program()?)
+        .args(["node", "drain", "1"])
+        .env("XDG_CONFIG_HOME", admin.config())
+        .stdin(terminal.slave)
+        .output();
+    let refused = PmOutput::from(asked.await?).failure()?.stderr;
+    admin.lists(1).await?;
+    let warned = admin.pm(&["node", "drain", "1"]).await?.success()?.stderr;
+
+    ensure!(refused.contains("pm node drain 1 --yes"), "{refused}");
+    ensure!(warned.contains("the only machine"), "{warned}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn nobody_is_told_to_drain_a_machine_that_is_dead() -> Result<()> {
     let mut admin = Admin::with_a_busy_heart().await?;
     admin.kill_one(2).await?;
