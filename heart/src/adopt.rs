@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -21,10 +22,12 @@ use crate::clock::Moment;
 use crate::directories::{Directories, WorkDirectory};
 use crate::ending::End;
 use crate::failure::failure;
-use crate::local::{Condition, Entry, LocalInstance, StopReason, delay_before_restart};
+use crate::local::{
+    Condition, Entry, KILL_MARGIN, LocalInstance, StopReason, delay_before_restart,
+};
 use crate::removal::discard;
 use crate::runs;
-use crate::shim::{self, ExitRecord, ProcessIdentity, ProcessRecord};
+use crate::shim::{self, ExitRecord, ProcessIdentity, ProcessRecord, StoredSpecification};
 
 /// How long to wait for the record of a shim that a killed heart had just started. It normally takes a millisecond.
 const SHIM_BEGINS_WITHIN: Duration = Duration::from_millis(500);
@@ -121,6 +124,9 @@ fn adopt_instance(
         reset(&directory, &mut entry, boot_id);
     }
     let (condition, failure) = match found {
+        EarlierRun::Alive(process) if was_moved(&directory) => {
+            (stop_moved(process, id, &entry), None)
+        }
         EarlierRun::Alive(process) => {
             tracing::info!(instance = %id, pid = process.application.pid, "adopted a process");
             let condition = if has_passed {
@@ -160,6 +166,27 @@ fn adopt_instance(
         held.retry_at = Some(Moment(0).after(delay));
     }
     Ok(held)
+}
+
+/// True if the instance's process was started in another directory, which was then moved or copied here.
+fn was_moved(directory: &WorkDirectory) -> bool {
+    // The old path may still lead here, through a link or a mount.
+    let identity = |path: &Path| fs::metadata(path).ok().map(|one| (one.dev(), one.ino()));
+    StoredSpecification::read(&directory.run()).is_ok_and(|stored| {
+        let original = stored.specification.log_directory.parent();
+        original.and_then(identity) != identity(directory.root())
+    })
+}
+
+/// Stops a process that still uses the old place of the data directory. It starts again here, and has not crashed.
+fn stop_moved(process: ProcessRecord, id: InstanceId, entry: &Entry) -> Condition {
+    tracing::warn!(instance = %id, "restarting an instance that was running while the data directory was moved");
+    runs::request_stop(&process);
+    Condition::Stopping {
+        process,
+        kill_at: Moment(0).after(entry.grace).after(KILL_MARGIN),
+        reason: StopReason::NotWanted,
+    }
 }
 
 /// The failure of a run that ended without being asked to, after adding it to the log. None if the heart that saw the

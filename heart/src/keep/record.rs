@@ -52,7 +52,11 @@ impl KeepRecord {
     /// Reads the record; it is empty if there is none.
     pub(super) fn read(directory: &WorkDirectory) -> io::Result<Self> {
         match fs::read(directory.keep_record()) {
-            Ok(text) => Ok(serde_json::from_slice(&text)?),
+            Ok(text) => {
+                let mut record: Self = serde_json::from_slice(&text)?;
+                record.store = in_current_place(&record.store, directory).unwrap_or(record.store);
+                Ok(record)
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
             Err(error) => Err(error),
         }
@@ -94,6 +98,14 @@ impl KeepRecord {
         record.write(directory)?;
         Ok(mounts)
     }
+}
+
+/// The path of a store, `<heart>/data/<application>/<name>`, in the heart's directory that contains `directory`. The
+/// data directory may have been moved since the path was recorded.
+fn in_current_place(store: &Path, directory: &WorkDirectory) -> Option<PathBuf> {
+    let below = store.strip_prefix(store.ancestors().nth(3)?).ok()?;
+    let heart = directory.root().ancestors().nth(2)?;
+    below.starts_with("data").then(|| heart.join(below))
 }
 
 fn inode_of_directory(store: &File, path: &Path) -> Option<u64> {
@@ -210,4 +222,24 @@ fn replace(parent: &File, name: &OsStr, original: Option<File>) -> io::Result<()
     copy.set_times(FileTimes::new().set_modified(found.modified()?))?;
     copy.sync_all()?;
     Ok(renameat(parent, PARTIAL, parent, name)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn store_is_found_in_a_data_directory_that_was_moved() {
+        let heart = tempfile::tempdir().unwrap();
+        let directory = WorkDirectory::at(heart.path().join("instances/1"));
+        let record = KeepRecord {
+            store: "/old/heart/data/6/keep".into(),
+            ..KeepRecord::default()
+        };
+        record.write(&directory).unwrap();
+
+        let store = KeepRecord::read(&directory).unwrap().store;
+
+        assert_eq!(store, heart.path().join("data/6/keep"));
+    }
 }

@@ -433,3 +433,32 @@ pub(crate) fn kill(pid: u32) {
     let pid = Pid::from_raw(i32::try_from(pid).unwrap()).unwrap();
     rustix::process::kill_process(pid, Signal::KILL).unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn moved_data_directory_is_used_only_in_its_new_place() {
+    let mut node = Node::started().await;
+    let workers = [1, 2].map(|id| node.worker(id, "echo started; exec sleep 1000"));
+    node.pacemaker.assign_instances(workers.to_vec());
+    let stopped = node.reaches(1, InstanceState::Running).await;
+    let left_running = node.reaches(2, InstanceState::Running).await;
+    node.stop().await;
+    let run = node.instance_directory(1).join("run");
+    let shim = ProcessRecord::read(&run).unwrap().unwrap().shim;
+    heart::shim::request_stop(&shim).unwrap();
+    eventually("its end", || (!shim.is_alive()).then_some(()), String::new).await;
+
+    let old = node.data();
+    let _old_disk = std::mem::replace(&mut node.directory, tempfile::tempdir().unwrap());
+    fs::rename(&old, node.data()).unwrap();
+    node.start().await;
+
+    for before in [stopped, left_running] {
+        let again = || {
+            let found = node.pacemaker.instance(before.id)?;
+            (found.state == InstanceState::Running && found.pid != before.pid).then_some(found)
+        };
+        let again = eventually("it runs again", again, String::new).await;
+        assert_eq!((again.restarts, again.failure), (0, None));
+    }
+    assert!(!old.exists());
+}
