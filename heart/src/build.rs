@@ -31,7 +31,7 @@ use crate::keep::Keeping;
 use crate::local::Event;
 use crate::removal::discard;
 use crate::runtime::{self, NodeRuntime};
-use crate::sandbox::{DataDirectories, KeptMounts, Sandbox, SandboxInputs};
+use crate::sandbox::{DataDirectories, KeptMounts, Priority, Sandbox, SandboxInputs};
 use crate::script::Scripts;
 use crate::shared_directories;
 use crate::shim::{LogLimits, Secrets};
@@ -226,11 +226,10 @@ impl Shared {
         let home = self.planner.home(assigned.home.as_deref());
         let places = ProcessPaths::of(home, directory);
         let mut environment = environment::of_build(assigned, &self.node_tags, &places);
-        match &assigned.runtime {
-            Some(runtime) => {
-                NodeRuntime::of(runtime)?.add_to(&mut environment, directory, home.is_some())?;
-            }
-            None => runtime::add_usual_names(&mut environment, directory, home.is_some())?,
+        if let Some(runtime) = &assigned.runtime {
+            NodeRuntime::of(runtime)?.add_to(&mut environment, directory, home.is_some())?;
+        } else {
+            runtime::add_usual_names(&mut environment, directory, home.is_some())?;
         }
         let user = self.owner(home, &assigned.subject)?;
         let shared = &assigned.shared_directories;
@@ -259,6 +258,7 @@ impl Shared {
                 directory,
                 run: format!("build.{}", assigned.job),
                 limits: self.limits_of(assigned),
+                priority: Priority::Background,
                 mounts: data.mounts().chain(others).collect(),
             })
         });

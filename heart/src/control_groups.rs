@@ -12,7 +12,7 @@ pub(crate) const CONTROLLERS: [&str; 3] = ["memory", "cpu", "pids"];
 pub(crate) const ACCOUNTING: &str = "cpuacct";
 
 /// This process's group in each hierarchy of version 1, by controller, according to `/proc/self/cgroup`. None if the
-/// memory controller has version 2.
+/// controllers have version 2.
 pub(crate) fn first_version(memberships: &str, root: &Path) -> Option<BTreeMap<String, PathBuf>> {
     let mut places = BTreeMap::new();
     for line in memberships.lines() {
@@ -26,7 +26,9 @@ pub(crate) fn first_version(memberships: &str, root: &Path) -> Option<BTreeMap<S
             }
         }
     }
-    places.contains_key("memory").then_some(places)
+    // The kernel may lack the memory controller.
+    let is_unified = root.join("cgroup.controllers").exists();
+    (places.contains_key("memory") || !places.is_empty() && !is_unified).then_some(places)
 }
 
 /// This process's group in version 2, according to `/proc/self/cgroup`.
@@ -87,5 +89,6 @@ mod tests {
         let expected = expected.map(|(one, at)| (one.to_owned(), root.path().join(at)));
         assert_eq!(places, BTreeMap::from(expected));
         assert_eq!(first_version("0::/user.slice\n", root.path()), None);
+        assert!(first_version("8:pids:/\n0::/\n", root.path()).is_some());
     }
 }

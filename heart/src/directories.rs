@@ -7,7 +7,7 @@
 //! <data>/instances/<id>/{tree,layer,run,startup,keep,keep.json,log,tmp,bin}, or `code` in place of `tree` and `layer`
 //! <data>/data/<application>/{<service>,@replaced/<service>/…}
 //! <data>/releases/<job>
-//! <data>/house, house.json, trial
+//! <data>/house, house.json, trial, projects
 //! <data>/builds/<job>/{code,run,log,tmp}
 //! <data>/logs/<application>/<instance>
 //! ```
@@ -164,6 +164,11 @@ impl WorkDirectory {
     /// An existing directory.
     pub(crate) const fn at(root: PathBuf) -> Self {
         Self { root }
+    }
+
+    /// The directory that contains a run directory.
+    pub(crate) fn of_run(run_directory: &Path) -> Self {
+        Self::at(run_directory.parent().unwrap_or(run_directory).to_owned())
     }
 
     pub(crate) fn root(&self) -> &Path {

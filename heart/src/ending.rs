@@ -52,7 +52,9 @@ impl End {
         });
         let record = record.as_ref();
         let stored = StoredSpecification::read(run_directory).ok();
-        let output_tail = stored.as_ref().map_or_else(String::new, last_words_of);
+        let output_tail = stored
+            .as_ref()
+            .map_or_else(String::new, |stored| last_words_of(run_directory, stored));
         let was_asked = record.is_some_and(|record| record.stop_requested);
         let mut words = describe(record.map(|record| &record.ending));
         if let Some(lived) = record.and_then(|record| lived(run_directory, record.at)) {
@@ -91,7 +93,7 @@ impl End {
             let specification = &stored.specification;
             let line = line(self.at, sentence);
             log::append_line(
-                &specification.log_directory,
+                &log_of(&self.run_directory),
                 specification.log_limits,
                 &line,
             )?;
@@ -128,11 +130,19 @@ fn line(at: Timestamp, sentence: &str) -> String {
 /// The end of what the run in this directory has printed so far. Blocks.
 pub(crate) fn last_words(run_directory: &Path) -> String {
     let stored = StoredSpecification::read(run_directory);
-    stored.map_or_else(|_| String::new(), |stored| last_words_of(&stored))
+    stored.map_or_else(
+        |_| String::new(),
+        |stored| last_words_of(run_directory, &stored),
+    )
 }
 
-fn last_words_of(stored: &StoredSpecification) -> String {
-    last_output::since(&stored.specification.log_directory, stored.log_start)
+fn last_words_of(run_directory: &Path, stored: &StoredSpecification) -> String {
+    last_output::since(&log_of(run_directory), stored.log_start)
+}
+
+/// The log of a run. The path in its specification is wrong once the data directory has been moved.
+fn log_of(run_directory: &Path) -> PathBuf {
+    WorkDirectory::of_run(run_directory).log()
 }
 
 /// How long a run lasted, from the time of the shim's first record to the end.
@@ -196,10 +206,14 @@ fn cause(record: &ExitRecord, stored: &StoredSpecification) -> Option<String> {
     }
 }
 
-/// The limit that the application exceeded.
+/// The limit that the application exceeded, or the machine's lack of memory.
 fn limit(record: &ExitRecord, stored: &StoredSpecification) -> Option<String> {
     let limits = stored.specification.sandbox.as_ref()?.limits;
-    let LimitEvents { memory, pids } = record.refused;
+    let LimitEvents {
+        memory,
+        machine_memory,
+        pids,
+    } = record.refused;
     // The limit may have been reached long ago, so it explains only an end that fits.
     let was_killed = match record.ending {
         Ending::Signalled { signal } => signal == libc::SIGKILL,
@@ -209,6 +223,9 @@ fn limit(record: &ExitRecord, stored: &StoredSpecification) -> Option<String> {
     if let Some(allowed) = limits.memory.filter(|_| memory > 0 && was_killed) {
         let allowed = in_words(allowed);
         return Some(format!("it used more than its {allowed} of memory"));
+    }
+    if machine_memory > 0 && was_killed {
+        return Some("the machine ran out of memory".to_owned());
     }
     let has_failed = matches!(record.ending, Ending::Exited { code } if code != 0);
     let allowed = limits.pids.filter(|_| pids > 0 && has_failed)?;
@@ -232,17 +249,18 @@ mod tests {
     #[test]
     fn run_of_a_shim_of_the_first_release_is_read() {
         let place = tempfile::tempdir().unwrap();
-        let log = place.path().join("log");
+        let (log, run) = (place.path().join("log"), place.path().join("run"));
         fs::create_dir(&log).unwrap();
+        fs::create_dir(&run).unwrap();
         fs::write(log::segment_path(&log, 0), "no database").unwrap();
         let specification = SPECIFICATION.replace("LOG", log.to_str().unwrap());
-        fs::write(place.path().join("specification.json"), specification).unwrap();
-        fs::write(place.path().join("exit.json"), EXIT).unwrap();
+        fs::write(run.join("specification.json"), specification).unwrap();
+        fs::write(run.join("exit.json"), EXIT).unwrap();
 
-        let end = End::read(place.path());
+        let end = End::read(&run);
         end.note("the process ended");
         end.note("twice is once, for the heart that comes after");
-        End::read(place.path()).note("twice is once");
+        End::read(&run).note("twice is once");
 
         assert_eq!(end.words, "exited with code 1");
         assert_eq!(end.output_tail, "no database\n");

@@ -29,7 +29,7 @@ use crate::environment::ProcessPaths;
 use crate::execute::Shared;
 use crate::failure::failure;
 use crate::runs;
-use crate::sandbox::{DataDirectories, KeptMounts, SandboxInputs};
+use crate::sandbox::{DataDirectories, KeptMounts, Priority, SandboxInputs};
 use crate::script::Scripts;
 use crate::shim::{LogLimits, ProcessRecord, Secrets};
 
@@ -144,6 +144,7 @@ impl Keeping<'_> {
                 directory: files,
                 run: format!("{}.keep", self.run),
                 limits: Limits::default(),
+                priority: Priority::Serving,
                 mounts: data.mounts().collect(),
             })
         });

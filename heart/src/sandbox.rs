@@ -19,6 +19,7 @@ mod group;
 mod kept;
 mod owner;
 mod planner;
+mod priority;
 mod quota;
 mod read_only;
 mod system;
@@ -45,6 +46,7 @@ pub(crate) use kept::open_below;
 pub(crate) use owner::own_all;
 pub use planner::sample;
 pub(crate) use planner::{SandboxInputs, SandboxPlanner, Survey};
+pub(crate) use priority::Priority;
 pub(crate) use usage::{UsageMonitor, Usages};
 pub use usage::{in_words, size};
 
@@ -173,7 +175,7 @@ impl Sandbox {
         let group = self.group.as_ref();
         let limited = group.map_or(Ok(()), |group| group.make(&self.limits));
         limited
-            .and_then(|()| quota::hold(&self.quota, self.limits.disk))
+            .and_then(|()| quota::hold(&self.heart, &self.quota, self.limits.disk))
             .map_err(said("could not set its limits"))
     }
 

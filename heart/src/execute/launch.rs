@@ -21,7 +21,7 @@ use crate::keep::{self, Keeping};
 use crate::local::journal::Written;
 use crate::local::{Event, FENCE_GRACE};
 use crate::runtime::{NodeRuntime, Start};
-use crate::sandbox::{DataDirectories, KeptMounts, Mount, PM, Sandbox, SandboxInputs};
+use crate::sandbox::{DataDirectories, KeptMounts, Mount, PM, Priority, Sandbox, SandboxInputs};
 use crate::script::{STARTUP_LIMIT, Scripts};
 use crate::shared_directories;
 use crate::shim::{Lease, LogLimits, ProcessRecord, Secrets, Specification, Streams};
@@ -77,6 +77,13 @@ impl Launch {
     /// True if this runs the client of a service.
     fn is_client(&self) -> bool {
         self.one_off.as_ref().is_some_and(OneOff::is_client)
+    }
+
+    const fn priority(&self) -> Priority {
+        match self.one_off {
+            Some(_) => Priority::Background,
+            None => Priority::Serving,
+        }
     }
 
     /// The mounts of the application's directories on shared storage.
@@ -231,6 +238,7 @@ impl Shared {
                 directory: &directory,
                 run: format!("{}.{}", assigned.id, launch.run),
                 limits,
+                priority: launch.priority(),
                 mounts: data.mounts().chain(all_files).chain(others).collect(),
             })
         });

@@ -1,7 +1,8 @@
 //! Control groups, version 1 and 2: they limit and measure what the processes of a run use.
 //!
 //! ```text
-//! <the kernel's groups>/paasmaker/<heart>/<run>
+//! <the kernel's groups>/paasmaker/<heart>/<run>               instances
+//! <the kernel's groups>/paasmaker-background/<heart>/<run>    builds and commands
 //! ```
 //! Each heart has a directory there ([`Groups`]), and each run has a [`Group`] in it, which its shim creates and
 //! removes. If a shim was killed, the heart removes the group.
@@ -17,25 +18,24 @@ use common::application::Limits;
 use nix::mount::{MsFlags, mount};
 use serde::{Deserialize, Serialize};
 
-use crate::control_groups::{
-    ACCOUNTING, CONTROLLERS, ROOT, field, first_version, number, used_memory,
-};
+use super::priority::{Priority, enabled_controllers};
+use crate::control_groups::{ACCOUNTING, CONTROLLERS, field, number, used_memory};
 
-/// The platform's directory there.
-const PLATFORM: &str = "paasmaker";
 /// The period over which a share of the processors is measured, in microseconds.
 const PERIOD: u64 = 100_000;
+/// How far below its memory limit a group may be when the kernel refuses it more: one huge page.
+const ALLOCATION_MAX: u64 = 2 << 20;
 /// How long a new group may be empty before its first process starts.
 const BEGINS_WITHIN: Duration = Duration::from_secs(60);
 /// How long to wait until a group is empty after its processes were killed. On a busy machine, this takes most of a
 /// second, because the kernel first removes their sandboxes.
 const EMPTY_WITHIN: Duration = Duration::from_secs(10);
 
-/// The heart's directory in each hierarchy.
+/// The heart's directories for each priority, by controller; version 2 has a single entry with an empty name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Groups {
-    /// By controller; version 2 has a single entry with an empty name.
-    places: BTreeMap<String, PathBuf>,
+    serving: BTreeMap<String, PathBuf>,
+    background: BTreeMap<String, PathBuf>,
 }
 
 /// The group of one run.
@@ -60,6 +60,9 @@ pub struct LimitEvents {
     /// Processes that were killed because the run exceeded its memory limit.
     #[serde(default)]
     pub memory: u64,
+    /// Processes that were killed because the machine ran out of memory.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub machine_memory: u64,
     /// Processes and threads that could not start because the run had too many.
     #[serde(default)]
     pub pids: u64,
@@ -69,30 +72,38 @@ impl Groups {
     /// Creates the directories for the heart whose data directory is `heart`. An error is a sentence for people.
     pub(crate) fn prepare(heart: &Path) -> Result<Self, String> {
         let heart = fs::metadata(heart).map_err(|error| error.to_string())?;
-        let own = Path::new(PLATFORM).join(format!("{}-{}", heart.dev(), heart.ino()));
-        let memberships = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        let places = match first_version(&memberships, Path::new(ROOT)) {
-            Some(places) => places
-                .into_iter()
-                .map(|(one, at)| (one, at.join(&own)))
-                .collect(),
-            None => BTreeMap::from([(String::new(), second_version(&own)?)]),
-        };
-        for place in places.values() {
-            fs::create_dir_all(place)
-                .map_err(|error| format!("could not create {}: {error}", place.display()))?;
-        }
-        Ok(Self { places })
+        let own = format!("{}-{}", heart.dev(), heart.ino());
+        Ok(Self {
+            serving: Priority::Serving.prepare(&own)?,
+            background: Priority::Background.prepare(&own)?,
+        })
     }
 
     /// The version of control groups.
     pub(crate) fn version(&self) -> u32 {
-        version(&self.places)
+        version(&self.serving)
+    }
+
+    /// The controllers that the kernel does not offer, so that their limits are not enforced.
+    pub(crate) fn missing_controllers(&self) -> Vec<&'static str> {
+        let unified = self.serving.get("");
+        let enabled = unified.map(|place| enabled_controllers(place));
+        let is_there = |controller: &str| match &enabled {
+            Some(enabled) => enabled.iter().any(|one| one == controller),
+            None => self.serving.contains_key(controller),
+        };
+        CONTROLLERS
+            .into_iter()
+            .filter(|one| !is_there(one))
+            .collect()
     }
 
     /// The group of a run.
-    pub(crate) fn group(&self, run: &str) -> Group {
-        let places = self.places.iter();
+    pub(crate) fn group(&self, priority: Priority, run: &str) -> Group {
+        let places = match priority {
+            Priority::Serving => self.serving.iter(),
+            Priority::Background => self.background.iter(),
+        };
         Group {
             places: places
                 .map(|(one, at)| (one.clone(), at.join(run)))
@@ -102,7 +113,7 @@ impl Groups {
 
     /// Removes empty groups whose shims were killed.
     pub(crate) fn sweep(&self) {
-        for place in self.places.values() {
+        for place in self.serving.values().chain(self.background.values()) {
             for entry in fs::read_dir(place).into_iter().flatten().flatten() {
                 let made = entry.metadata().and_then(|metadata| metadata.modified());
                 let age = made.ok().and_then(|made| made.elapsed().ok());
@@ -116,31 +127,8 @@ impl Groups {
     }
 }
 
-/// Creates `own`, and enables the controllers at every level above it.
-fn second_version(own: &Path) -> Result<PathBuf, String> {
-    let mut place = PathBuf::from(ROOT);
-    let mut levels = own.iter();
-    loop {
-        let control = place.join("cgroup.subtree_control");
-        let enabled = fs::read_to_string(&control).unwrap_or_default();
-        for controller in CONTROLLERS {
-            if enabled.split_whitespace().any(|one| one == controller) {
-                continue;
-            }
-            fs::write(&control, format!("+{controller}")).map_err(|error| {
-                format!(
-                    "could not enable the controller {controller} in {}: {error}",
-                    control.display()
-                )
-            })?;
-        }
-        let Some(level) = levels.next() else {
-            return Ok(place);
-        };
-        place.push(level);
-        fs::create_dir_all(&place)
-            .map_err(|error| format!("could not create {}: {error}", place.display()))?;
-    }
+const fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 fn version(places: &BTreeMap<String, PathBuf>) -> u32 {
@@ -222,36 +210,52 @@ impl Group {
 
     /// What the group's processes use; none if the group is gone.
     pub(crate) fn counted(&self) -> Option<GroupUsage> {
-        let memory = self.place("memory")?;
         let version = version(&self.places);
-        let cpu = match version {
+        let memory = self.place("memory");
+        let memory = memory.and_then(|place| used_memory(place, version));
+        let cpu = self.place(ACCOUNTING).and_then(|place| match version {
             2 => {
-                let text = fs::read_to_string(memory.join("cpu.stat")).unwrap_or_default();
-                field(&text, "usage_usec")
+                let text = fs::read_to_string(place.join("cpu.stat")).ok()?;
+                Some(field(&text, "usage_usec"))
             }
             // In nanoseconds.
-            _ => number(&self.place(ACCOUNTING)?.join("cpuacct.usage"))? / 1000,
-        };
-        Some(GroupUsage {
-            memory: used_memory(memory, version)?,
-            cpu,
+            _ => Some(number(&place.join("cpuacct.usage"))? / 1000),
+        });
+        // The kernel may lack one of the controllers.
+        memory.or(cpu).map(|_| GroupUsage {
+            memory: memory.unwrap_or(0),
+            cpu: cpu.unwrap_or(0),
         })
     }
 
     /// How often limits stopped the group's processes since it was created.
     pub(crate) fn refused(&self) -> LimitEvents {
-        let events = |controller, name, event| {
+        let read = |controller, name| {
             let file = self.place(controller).map(|place| place.join(name));
             let text = file.and_then(|file| fs::read_to_string(file).ok());
-            field(&text.unwrap_or_default(), event)
+            text.unwrap_or_default()
         };
-        let memory = match version(&self.places) {
-            2 => "memory.events",
-            _ => "memory.oom_control",
+        // The kernel counts every kill, even if the group stayed below its limit.
+        let (killed, has_reached_limit) = if version(&self.places) == 2 {
+            let events = read("memory", "memory.events");
+            (field(&events, "oom_kill"), field(&events, "oom") > 0)
+        } else {
+            // Version 1 has no such event, and newer kernels leave `failcnt` at zero.
+            let was_full = |prefix: &str| {
+                let bytes = |name| number(&self.place("memory")?.join(format!("{prefix}.{name}")));
+                let peak = bytes("max_usage_in_bytes").zip(bytes("limit_in_bytes"));
+                peak.is_some_and(|(peak, limit)| peak.saturating_add(ALLOCATION_MAX) >= limit)
+            };
+            (
+                field(&read("memory", "memory.oom_control"), "oom_kill"),
+                was_full("memory") || was_full("memory.memsw"),
+            )
         };
+        let memory = if has_reached_limit { killed } else { 0 };
         LimitEvents {
-            memory: events("memory", memory, "oom_kill"),
-            pids: events("pids", "pids.events", "max"),
+            memory,
+            machine_memory: killed - memory,
+            pids: field(&read("pids", "pids.events"), "max"),
         }
     }
 

@@ -18,7 +18,9 @@ use serde::{Deserialize, Serialize};
 
 use super::build::SITE;
 use super::group::Groups;
-use super::{Files, LAYER_FILES, LAYER_WORK, Mount, PLATFORM, Sandbox, own_all, quota, system};
+use super::{
+    Files, LAYER_FILES, LAYER_WORK, Mount, PLATFORM, Priority, Sandbox, own_all, quota, system,
+};
 use crate::config::{self, Config, HostDirectory};
 use crate::directories::{Directories, WorkDirectory};
 use crate::failure::failure;
@@ -69,6 +71,8 @@ pub(crate) struct SandboxInputs<'a> {
     pub(crate) run: String,
     /// The limits in the manifest.
     pub(crate) limits: Limits,
+    /// Its share of a busy processor.
+    pub(crate) priority: Priority,
     /// Additional mounts.
     pub(crate) mounts: Vec<Mount>,
 }
@@ -118,7 +122,17 @@ impl Survey<'_> {
             return Ok(planner);
         }
         match Groups::prepare(&self.config.data_dir) {
-            Ok(groups) => planner.groups = Some(groups),
+            Ok(groups) => {
+                let lack = |controller| {
+                    format!(
+                        "`limits.{controller}` is not enforced: the kernel does not offer this cgroup controller"
+                    )
+                };
+                planner
+                    .lacks
+                    .extend(groups.missing_controllers().into_iter().map(lack));
+                planner.groups = Some(groups);
+            }
             Err(reason) => planner
                 .lacks
                 .push(format!("limits are not enforced: {reason}")),
@@ -160,7 +174,7 @@ impl Survey<'_> {
     fn has_quotas(&self) -> io::Result<bool> {
         let empty = self.config.data_dir.join(SITE);
         fs::create_dir_all(&empty)?;
-        quota::works(&empty)
+        quota::works(&self.config.data_dir, &empty)
     }
 
     /// Runs a program that does nothing in an ordinary sandbox.
@@ -270,6 +284,7 @@ impl SandboxPlanner {
             directory: &directory,
             run: "trial".to_owned(),
             limits: Limits::default(),
+            priority: Priority::Serving,
             mounts: Vec::new(),
         };
         Ok(self.plan(inputs).map_err(|failure| failure.message))
@@ -347,7 +362,8 @@ impl SandboxPlanner {
         let quota = match &files {
             Files::Layered { .. } if self.has_quotas => {
                 let layer = directory.layer();
-                let changed = [LAYER_FILES, LAYER_WORK].map(|name| layer.join(name));
+                // The first one has the project's number, so it is the one that the application cannot change.
+                let changed = [LAYER_WORK, LAYER_FILES].map(|name| layer.join(name));
                 changed.into_iter().chain([directory.temporary()]).collect()
             }
             _ => Vec::new(),
@@ -380,7 +396,10 @@ impl SandboxPlanner {
             mounts,
             hidden: self.settings.hidden.clone(),
             limits: inputs.limits,
-            group: self.groups.as_ref().map(|groups| groups.group(&inputs.run)),
+            group: self
+                .groups
+                .as_ref()
+                .map(|groups| groups.group(inputs.priority, &inputs.run)),
             quota,
         })
     }

@@ -11,9 +11,10 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{FlockOperation, flock};
 use rustix::ioctl::{Getter, Setter, ioctl, opcode};
 
 use super::said;
@@ -44,13 +45,15 @@ const BLOCK: u64 = 1024;
 const SLACK: u64 = 1 << 20;
 /// The first number of our projects, far above those of administrators, which start at one.
 const PROJECTS: u32 = 1 << 31;
+/// The file in the heart's directory that counts its projects.
+const COUNTER: &str = "projects";
 
 /// True if the file system of this empty directory supports project quotas.
-pub(super) fn works(directory: &Path) -> io::Result<bool> {
+pub(super) fn works(heart: &Path, directory: &Path) -> io::Result<bool> {
     if !is_kept(directory)? {
         return Ok(false);
     }
-    hold(&[directory.to_owned()], None).map(|()| true)
+    hold(heart, &[directory.to_owned()], None).map(|()| true)
 }
 
 fn is_kept(directory: &Path) -> io::Result<bool> {
@@ -69,19 +72,19 @@ fn has_option(mounts: &str, device: &str) -> bool {
 }
 
 /// Applies one limit to everything in these directories together, including new files. Without a limit, it removes the
-/// old one.
-pub(super) fn hold(directories: &[PathBuf], limit: Option<u64>) -> io::Result<()> {
+/// old one. The first directory keeps the project that it has, whichever version of `pm` chose it.
+pub(super) fn hold(heart: &Path, directories: &[PathBuf], limit: Option<u64>) -> io::Result<()> {
     let Some(first) = directories.first() else {
         return Ok(());
     };
     let first = File::open(first)?;
-    // The inode number is unique while the directory exists.
-    let number = first.metadata()?.ino() & u64::from(PROJECTS - 1);
-    let project = PROJECTS | u32::try_from(number).map_err(io::Error::other)?;
+    let project = match attributes_of(&first)?.project {
+        project @ PROJECTS.. => project,
+        _ => new_project(heart, &first).map_err(said("the number of its quota"))?,
+    };
     for path in directories {
         let directory = File::open(path)?;
-        // SAFETY: this request fills exactly this structure.
-        let mut attributes = unsafe { ioctl(&directory, Getter::<GET, Attributes>::new()) }?;
+        let mut attributes = attributes_of(&directory)?;
         if attributes.project == project {
             continue;
         }
@@ -96,23 +99,77 @@ pub(super) fn hold(directories: &[PathBuf], limit: Option<u64>) -> io::Result<()
             .map_err(said("the project of its files"))?;
     }
     let blocks = limit.map_or(0, |limit| limit.saturating_add(SLACK).div_ceil(BLOCK));
-    // SAFETY: the structure has only numbers, and zero means no limit.
-    let mut quota: libc::dqblk = unsafe { std::mem::zeroed() };
+    let mut quota = no_quota();
     quota.dqb_bhardlimit = blocks;
     quota.dqb_valid = libc::QIF_BLIMITS;
-    // SAFETY: the command reads exactly this structure, which outlives the call.
+    control(&first, libc::Q_SETQUOTA, project, &mut quota).map_err(said("the quota of its files"))
+}
+
+fn attributes_of(directory: &File) -> io::Result<Attributes> {
+    // SAFETY: this request fills exactly this structure.
+    Ok(unsafe { ioctl(directory, Getter::<GET, Attributes>::new()) }?)
+}
+
+/// The next project without files on the file system of `directory`.
+///
+/// Projects with files are skipped, because earlier versions derived numbers from inodes. So the counter need not be
+/// flushed either.
+fn new_project(heart: &Path, directory: &File) -> io::Result<u32> {
+    let counter = File::options()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(heart.join(COUNTER))?;
+    // Shims start at the same time.
+    flock(&counter, FlockOperation::LockExclusive)?;
+    let mut last = [0; 4];
+    let is_known = counter.read_at(&mut last, 0)? == last.len();
+    let mut project = if is_known {
+        u32::from_le_bytes(last)
+    } else {
+        0
+    };
+    loop {
+        // The largest number is not a valid project.
+        project = (project.saturating_add(1) % u32::MAX) | PROJECTS;
+        let mut quota = no_quota();
+        match control(directory, libc::Q_GETQUOTA, project, &mut quota) {
+            Ok(()) if quota.dqb_curinodes > 0 => {}
+            // XFS has no record of a project that was never used.
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            Ok(()) | Err(_) => break,
+        }
+    }
+    counter.write_all_at(&project.to_le_bytes(), 0)?;
+    Ok(project)
+}
+
+const fn no_quota() -> libc::dqblk {
+    // SAFETY: the structure has only numbers, and zero means no limit.
+    unsafe { std::mem::zeroed() }
+}
+
+/// Reads (`Q_GETQUOTA`) or sets (`Q_SETQUOTA`) the quota of a project on the file system of `directory`.
+fn control(
+    directory: &File,
+    command: libc::c_int,
+    project: u32,
+    quota: &mut libc::dqblk,
+) -> io::Result<()> {
+    // SAFETY: both commands use exactly this structure, which outlives the call.
     let result = unsafe {
         libc::syscall(
             libc::SYS_quotactl_fd,
-            first.as_raw_fd(),
-            libc::QCMD(libc::Q_SETQUOTA, BY_PROJECT),
+            directory.as_raw_fd(),
+            libc::QCMD(command, BY_PROJECT),
             project,
-            &raw const quota,
+            std::ptr::from_mut(quota),
         )
     };
     match result {
         0 => Ok(()),
-        _ => Err(said("the quota of its files")(io::Error::last_os_error())),
+        _ => Err(io::Error::last_os_error()),
     }
 }
 

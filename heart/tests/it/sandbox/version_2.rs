@@ -23,18 +23,38 @@ trap 'echo o > /proc/sysrq-trigger; sleep 10' EXIT
 mount -t sysfs sys /sys
 insmod "/usr/lib/uml/modules/$(uname -r)/kernel/fs/quota/quota_tree.ko"
 insmod "/usr/lib/uml/modules/$(uname -r)/kernel/fs/quota/quota_v2.ko"
-mount -t ext4 -o prjquota /dev/ubda /tmp
+mount -o prjquota /dev/ubda /mnt
+export TMPDIR=/mnt
 mount -t cgroup2 groups /sys/fs/cgroup
 mkdir -p /dev/shm /dev/pts
 mount -t tmpfs shm /dev/shm
 ip link set lo up
 insmod "/usr/lib/uml/modules/$(uname -r)/kernel/fs/overlayfs/overlay.ko"
 cd "DIRECTORY"
-"TESTS" --test-threads 1 --nocapture --skip version_2 --skip killed sandbox::
+"TESTS" --test-threads 1 --nocapture --skip version_2 --skip killed FILTERS
 "#;
 
 #[test]
 fn version_2_keeps_applications_apart_too() {
+    let ext4 = [
+        "mkfs.ext4",
+        "-q",
+        "-O",
+        "project,quota",
+        "-E",
+        "quotatype=prjquota",
+    ];
+    passes_in_guest(&ext4, &[], "--skip missing_controller sandbox::");
+}
+
+#[test]
+fn version_2_works_on_xfs_and_without_the_memory_controller() {
+    let filters = "missing_controller quota_projects";
+    passes_in_guest(&["mkfs.xfs", "-q"], &["cgroup_disable=memory"], filters);
+}
+
+/// Boots a kernel with these options and a disk that the command `mkfs` formats, and runs the matching tests there.
+fn passes_in_guest(mkfs: &[&str], options: &[&str], filters: &str) {
     let is_there = Command::new(KERNEL)
         .arg("--version")
         .stdout(Stdio::null())
@@ -52,14 +72,15 @@ fn version_2_keeps_applications_apart_too() {
     let tests = std::env::current_exe().unwrap();
     let text = INIT
         .replace("DIRECTORY", env!("CARGO_MANIFEST_DIR"))
+        .replace("FILTERS", filters)
         .replace("TESTS", tests.to_str().unwrap());
     fs::write(&init, text).unwrap();
     fs::set_permissions(&init, Permissions::from_mode(0o755)).unwrap();
 
     let disk = place.path().join("disk");
     File::create(&disk).unwrap().set_len(DISK_BYTES).unwrap();
-    let made = Command::new("mkfs.ext4")
-        .args(["-q", "-O", "project,quota", "-E", "quotatype=prjquota"])
+    let made = Command::new(mkfs[0])
+        .args(&mkfs[1..])
         .arg(&disk)
         .status()
         .unwrap();
@@ -74,6 +95,7 @@ fn version_2_keeps_applications_apart_too() {
             "rootflags=/",
             "rw",
         ])
+        .args(options)
         .args(["con=null", "con0=null,fd:1"])
         .arg(format!("init={}", init.display()))
         // It keeps its memory in a file, for which a disk is too slow.

@@ -1,0 +1,124 @@
+//! The share of a busy processor that runs get, and the control groups above theirs that set it.
+//!
+//! Each priority has its own group at the top. If builds were below the group of instances, they would have its whole
+//! weight against the agent whenever the instances are idle.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use crate::control_groups::{CONTROLLERS, ROOT, first_version};
+
+/// The kernel's default weight in version 2.
+const ORDINARY_WEIGHT: u64 = 100;
+/// The same in version 1.
+const ORDINARY_SHARES: u64 = 1024;
+
+/// How urgently a run needs the processor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Priority {
+    /// Instances and managed servers: requests wait for them.
+    Serving,
+    /// Builds, one-off commands and tasks such as backups.
+    Background,
+}
+
+impl Priority {
+    const fn directory(self) -> &'static str {
+        match self {
+            Self::Serving => "paasmaker",
+            Self::Background => "paasmaker-background",
+        }
+    }
+
+    /// The weight of all its runs together, in ordinary processes or groups. Instances get no more than four, because
+    /// the agent competes with them, and it routes their requests and must report in time.
+    const fn weight(self) -> u64 {
+        match self {
+            Self::Serving => 4,
+            Self::Background => 1,
+        }
+    }
+
+    /// Creates a heart's directory for such runs in each hierarchy, and sets the weight above it. Returns the
+    /// directories by controller. An error is a sentence for people.
+    pub(super) fn prepare(self, heart: &str) -> Result<BTreeMap<String, PathBuf>, String> {
+        let own = Path::new(self.directory()).join(heart);
+        let memberships = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+        let places = match first_version(&memberships, Path::new(ROOT)) {
+            Some(places) => places
+                .into_iter()
+                .map(|(one, at)| (one, at.join(&own)))
+                .collect(),
+            None => BTreeMap::from([(String::new(), second_version(&own)?)]),
+        };
+        for place in places.values() {
+            create(place)?;
+            for (name, unit) in [
+                ("cpu.weight", ORDINARY_WEIGHT),
+                ("cpu.shares", ORDINARY_SHARES),
+            ] {
+                let file = place.with_file_name(name);
+                if file.exists() {
+                    fs::write(&file, (self.weight() * unit).to_string())
+                        .map_err(|error| format!("could not write {}: {error}", file.display()))?;
+                }
+            }
+        }
+        Ok(places)
+    }
+}
+
+/// The controllers of the groups below this one, in version 2.
+pub(super) fn enabled_controllers(place: &Path) -> Vec<String> {
+    let enabled = fs::read_to_string(place.join("cgroup.subtree_control")).unwrap_or_default();
+    enabled.split_whitespace().map(str::to_owned).collect()
+}
+
+/// Creates `own`, and enables the available controllers at every level above it.
+fn second_version(own: &Path) -> Result<PathBuf, String> {
+    let mut place = PathBuf::from(ROOT);
+    enable_controllers(&place)?;
+    for level in own {
+        place.push(level);
+        create(&place)?;
+        enable_controllers(&place)?;
+    }
+    // Without the memory controller, nothing above fails in a container whose root group has processes.
+    let kind = fs::read_to_string(place.join("cgroup.type")).unwrap_or_default();
+    if kind.trim() != "domain" {
+        return Err(format!("{} cannot contain processes", place.display()));
+    }
+    Ok(place)
+}
+
+fn enable_controllers(place: &Path) -> Result<(), String> {
+    let enabled = enabled_controllers(place);
+    let control = place.join("cgroup.subtree_control");
+    for controller in CONTROLLERS {
+        if enabled.iter().any(|one| one == controller) {
+            continue;
+        }
+        let Err(error) = fs::write(&control, format!("+{controller}")) else {
+            continue;
+        };
+        // The kernel lacks it, or refuses `cpu` while real-time processes are in groups.
+        let is_missing = matches!(
+            error.kind(),
+            io::ErrorKind::NotFound | io::ErrorKind::InvalidInput
+        );
+        if !is_missing || !control.exists() {
+            let control = control.display();
+            return Err(format!(
+                "could not enable the controller {controller} in {control}: {error}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn create(place: &Path) -> Result<(), String> {
+    fs::create_dir_all(place)
+        .map_err(|error| format!("could not create {}: {error}", place.display()))
+}

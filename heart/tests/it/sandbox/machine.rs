@@ -1,0 +1,188 @@
+//! How sandboxes share their machine: its processor, its memory, its quotas, and controllers that it lacks.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use common::id::InstanceId;
+use common::instance::{FailureCode, InstanceGoal, InstanceState};
+
+use super::{inputs, isolation, says};
+use crate::node::{Node, eventually};
+
+const IDLE: &str = "exec sleep 1000";
+
+/// A node with an idle instance 1, and the version of its control groups. None, and said, if it has none.
+async fn node_with_groups() -> Option<(Node, u32)> {
+    let node = Node::started().await;
+    let Some(version) = isolation(&node).await?.control_groups else {
+        eprintln!("SKIPPED: no control groups");
+        return None;
+    };
+    node.pacemaker
+        .assign_instances(vec![inputs(&node, 6, 1, IDLE)]);
+    node.reaches(1, InstanceState::Running).await;
+    Some((node, version))
+}
+
+/// The control group of instance 1 for a controller.
+fn group(node: &Node, controller: &str) -> PathBuf {
+    let text = fs::read(node.instance_directory(1).join("run/specification.json")).unwrap();
+    let stored: serde_json::Value = serde_json::from_slice(&text).unwrap();
+    let places = &stored["specification"]["house"]["group"]["places"];
+    let place = places[controller].as_str().or_else(|| places[""].as_str());
+    place.unwrap().into()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn instances_weigh_four_times_as_much_as_builds() {
+    let Some((node, version)) = node_with_groups().await else {
+        return;
+    };
+
+    let group = group(&node, "cpu");
+    let top = group.ancestors().nth(3).unwrap();
+    let (file, ordinary) = if version == 2 {
+        ("cpu.weight", 100)
+    } else {
+        ("cpu.shares", 1024)
+    };
+    let weights = ["paasmaker", "paasmaker-background"].map(|name| {
+        let text = fs::read_to_string(top.join(name).join(file)).unwrap();
+        text.trim().parse::<u32>().unwrap()
+    });
+
+    assert!(group.starts_with(top.join("paasmaker")));
+    assert_eq!(weights, [4 * ordinary, ordinary]);
+}
+
+/// A memory limit on a heart's group, which is a small machine to its instances.
+///
+/// It is lifted afterwards, because a later heart may get the same group. Holds each file with its value for no limit.
+struct SmallMachine(Vec<(PathBuf, &'static str)>);
+
+impl SmallMachine {
+    fn make(instance: &Path, version: u32) -> Self {
+        let limits = match version {
+            2 => [
+                ("memory.max", "16M", "max"),
+                ("memory.swap.max", "0", "max"),
+            ],
+            _ => [
+                ("memory.limit_in_bytes", "16M", "-1"),
+                ("memory.memsw.limit_in_bytes", "16M", "-1"),
+            ],
+        };
+        let mut machine = Self(Vec::new());
+        for (name, limit, unlimited) in limits {
+            let file = instance.with_file_name(name);
+            if file.exists() {
+                fs::write(&file, limit).unwrap();
+                machine.0.push((file, unlimited));
+            }
+        }
+        machine
+    }
+}
+
+impl Drop for SmallMachine {
+    fn drop(&mut self) {
+        for (file, unlimited) in self.0.iter().rev() {
+            fs::write(file, unlimited).unwrap();
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn limit_is_not_blamed_when_the_machine_runs_out_of_memory() {
+    let Some((node, version)) = node_with_groups().await else {
+        return;
+    };
+    let _small = SmallMachine::make(&group(&node, "memory"), version);
+
+    let mut greedy = inputs(&node, 7, 2, "x=xxxxxxxx; while :; do x=$x$x; done");
+    greedy.limits.memory = Some(4 << 30);
+    node.pacemaker.assign_instances(vec![greedy]);
+
+    let failed = node.fails(2, FailureCode::Exited).await;
+    let message = failed.failure.unwrap().message;
+    assert!(
+        message.ends_with(": the machine ran out of memory"),
+        "{message}"
+    );
+}
+
+/// `version_2` also runs this on a kernel without the memory controller.
+#[tokio::test(flavor = "multi_thread")]
+async fn missing_controller_leaves_the_other_limits_in_force() {
+    let Some((node, _)) = node_with_groups().await else {
+        return;
+    };
+    let mut forks = inputs(&node, 7, 2, "f() { f | f; }; f");
+    forks.limits.pids = Some(20);
+
+    node.pacemaker.assign_instances(vec![forks]);
+
+    says(&node, 2, "more than its 20 processes").await;
+    let lacks = isolation(&node).await.unwrap().lacks.join("; ");
+    let options = fs::read_to_string("/proc/cmdline").unwrap();
+    assert_eq!(
+        lacks.contains("`limits.memory` is not enforced"),
+        options.contains("cgroup_disable=memory"),
+        "{lacks}"
+    );
+}
+
+/// The directories that share the quota of an instance.
+fn with_quota(node: &Node, id: u64) -> [PathBuf; 3] {
+    ["layer/work", "layer/files", "tmp"].map(|name| node.instance_directory(id).join(name))
+}
+
+fn projects(node: &Node, id: u64) -> [u32; 3] {
+    with_quota(node, id).map(|path| {
+        let listed = Command::new("lsattr")
+            .arg("-pd")
+            .arg(path)
+            .output()
+            .unwrap();
+        let listed = String::from_utf8(listed.stdout).unwrap();
+        listed.split_whitespace().next().unwrap().parse().unwrap()
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn quota_projects_are_counted_and_those_of_earlier_versions_stay() {
+    let node = Node::started().await;
+    if !isolation(&node).await.is_some_and(|found| found.has_quotas) {
+        // The same test runs where there are some: see `version_2`.
+        eprintln!("SKIPPED: the disk has no quotas");
+        return;
+    }
+    let mut old = inputs(&node, 6, 1, IDLE);
+    node.pacemaker.assign_instances(vec![old.clone()]);
+    node.reaches(1, InstanceState::Running).await;
+    old.goal = InstanceGoal::Registered;
+    node.pacemaker.assign_instances(vec![old.clone()]);
+    let stopped = || {
+        let state = node.pacemaker.instance(InstanceId(1))?.state;
+        matches!(state, InstanceState::Registered | InstanceState::Stopped).then_some(())
+    };
+    eventually("it has stopped", stopped, String::new).await;
+    // An earlier version gave it the number that the counter reaches next.
+    let taken = projects(&node, 1)[0] + 1;
+    let mut chattr = Command::new("chattr");
+    chattr
+        .args(["-p", &taken.to_string()])
+        .args(with_quota(&node, 1));
+    assert!(chattr.status().unwrap().success());
+
+    old.goal = InstanceGoal::Running;
+    node.pacemaker
+        .assign_instances(vec![old, inputs(&node, 7, 2, IDLE)]);
+    for id in [1, 2] {
+        node.reaches(id, InstanceState::Running).await;
+    }
+
+    assert_eq!(projects(&node, 1), [taken; 3]);
+    assert_eq!(projects(&node, 2), [taken + 1; 3]);
+}
