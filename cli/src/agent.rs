@@ -20,7 +20,8 @@ use crate::value;
 The first machine creates the cluster with `pm cluster init`. Every other machine joins once, with `--join`. After
 that, `pm agent` alone is enough: the flags of that first start are kept in the data directory.
 The order of precedence is: the flag, the variable, paasmaker.yml, what was kept, the default.
-SIGTERM and Ctrl-C stop the agent. The applications keep running, and the next start takes them over.")]
+SIGTERM and Ctrl-C stop the agent. The applications keep running, and the next start takes them over.
+If systemd is shutting the machine down, the agent first drains the node and stops the applications.")]
 pub(crate) struct AgentArguments {
     #[command(flatten)]
     configuration: ConfigurationArguments,

@@ -13,6 +13,7 @@ use common::time::Span;
 use pacemaker_client::Client;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tokio_util::sync::CancellationToken;
 
 use crate::crash_point::CrashPoint;
 
@@ -108,6 +109,9 @@ pub struct Config {
     pub sandboxes: SandboxSettings,
     /// The client for the pacemakers.
     pub client: Client,
+    /// Once this is canceled, the heart starts nothing, and does not count processes that end as crashed. It still
+    /// reports, so that exclusive instances keep their lease while the machine's shutdown stops them.
+    pub pause: CancellationToken,
     /// The SHA-256 hashes, in hexadecimal, of the bearer tokens for the heart's own API (instance logs). If empty, no
     /// request is allowed.
     pub token_hashes: Vec<String>,
@@ -157,6 +161,7 @@ impl Config {
             shim_program,
             sandboxes: SandboxSettings::default(),
             client,
+            pause: CancellationToken::new(),
             token_hashes: Vec::new(),
             fence_exclusive: true,
             node_ttl: DEFAULT_NODE_TTL,

@@ -29,6 +29,7 @@ use crate::failure::{failure, failure_of};
 use crate::sandbox::COMMANDS;
 
 pub use language::{Installed, Language, Version};
+pub use server::is_managed_server;
 
 /// The runtimes that manifests can name.
 const RUNTIMES: &[&dyn Runtime] = &[

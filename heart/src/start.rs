@@ -171,6 +171,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         work: BTreeMap::new(),
         builds: BTreeMap::new(),
         housekeeping: crate::sync::Housekeeping::default(),
+        pause: config.pause,
     };
     let instance_address = executor.address.clone();
     let routes = http::routes(&executor, config.token_hashes);

@@ -56,6 +56,7 @@ pub(crate) struct Sync {
     pub(crate) work: BTreeMap<InstanceId, CancellationToken>,
     pub(crate) builds: BTreeMap<JobId, CancellationToken>,
     pub(crate) housekeeping: Housekeeping,
+    pub(crate) pause: CancellationToken,
 }
 
 /// When to flush directories to disk and remove unused packages.
@@ -84,11 +85,13 @@ impl Sync {
         let contact = Arc::clone(&self.contact);
         self.take_assignment();
         self.housekeeping.plan(self.clock.now());
-        loop {
+        let pause = self.pause.clone();
+        while !pause.is_cancelled() {
             self.tick();
             let wake = self.wake_after();
             tokio::select! {
                 () = shutdown.cancelled() => break,
+                () = pause.cancelled() => break,
                 changed = self.assignments.changed() => {
                     if changed.is_err() {
                         break;
@@ -105,6 +108,10 @@ impl Sync {
         }
         // Later events of the tasks are ignored; the next heart finds the results on disk.
         self.events.close();
+        if pause.is_cancelled() {
+            // Reports continue meanwhile.
+            shutdown.cancelled().await;
+        }
     }
 
     fn wake_after(&self) -> tokio::time::Instant {

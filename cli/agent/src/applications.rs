@@ -18,8 +18,14 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 /// Reads only the platform's own directories, because an application can write anything into its own.
 #[must_use]
 pub fn running(heart: &Path) -> Vec<ProcessRecord> {
+    running_where(heart, |_| true)
+}
+
+/// The same for the run directories that `is_wanted` accepts.
+pub(crate) fn running_where(heart: &Path, is_wanted: fn(&Path) -> bool) -> Vec<ProcessRecord> {
     heart::run_directories(heart)
         .iter()
+        .filter(|directory| is_wanted(directory))
         .filter_map(|directory| ProcessRecord::read(directory).ok().flatten())
         .filter(|record| record.shim.is_alive())
         .collect()

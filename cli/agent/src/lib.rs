@@ -30,6 +30,7 @@ mod roles;
 mod run;
 mod secret;
 mod settings;
+mod shutdown;
 mod start;
 mod statistics;
 mod supervised_pacemaker;

@@ -45,6 +45,8 @@ pub struct RunningNode {
     pub roles: BTreeSet<Role>,
     /// The data directory.
     pub data: PathBuf,
+    /// The client of the cluster's API.
+    pub(crate) client: Client,
 }
 
 /// The state that all steps of the start share.
@@ -152,6 +154,7 @@ impl Start<'_> {
         config.instance_address = self.plan.whereabouts.instances;
         config.ports = self.plan.instance_ports.0.clone();
         config.node_tags = self.plan.tags();
+        config.pause = self.starter.roles.pause();
         config.sandboxes = self.plan.sandboxes.clone();
         let private = [self.directory.path(), Path::new(CONFIGURATION)];
         config.sandboxes.hidden = private.map(Path::to_owned).into();
@@ -284,6 +287,7 @@ impl Start<'_> {
             cluster: self.identity.cluster.clone(),
             roles: self.plan.roles,
             data: self.directory.path().to_owned(),
+            client: self.client,
         })
     }
 }

@@ -19,6 +19,7 @@ const FAILURE_LIMIT: Duration = Duration::from_millis(500);
 pub struct Roles {
     tasks: JoinSet<RoleExit>,
     shutdown: CancellationToken,
+    pause: CancellationToken,
 }
 
 /// The result of a role that has ended.
@@ -38,6 +39,11 @@ impl Roles {
     /// The token that stops all roles.
     pub(crate) fn shutdown(&self) -> CancellationToken {
         self.shutdown.clone()
+    }
+
+    /// The token that keeps the heart from restarting applications.
+    pub(crate) fn pause(&self) -> CancellationToken {
+        self.pause.clone()
     }
 
     /// Adds a role that has started; `finished` is its task.

@@ -11,8 +11,10 @@ use crate::node_directory::NodeDirectory;
 use crate::process::Signals;
 use crate::roles::Roles;
 use crate::settings::NodeSettings;
+use crate::shutdown;
 
-/// Runs the node until a signal, and joins the cluster first if necessary. Applications keep running afterwards.
+/// Runs the node until a signal, and joins the cluster first if necessary. Applications keep running afterwards,
+/// unless the machine is shutting down.
 ///
 /// `given` are the settings to save for the next start. `announce` is called once everything is running.
 ///
@@ -26,6 +28,7 @@ pub async fn run<E: From<Error>>(
 ) -> Result<(), E> {
     let mut signals = Signals::listen()?;
     let mut roles = Roles::new();
+    let heart = directory.role("heart");
     let starting = async {
         let identity = match directory.identity()? {
             Some(identity) => identity,
@@ -39,21 +42,31 @@ pub async fn run<E: From<Error>>(
         _ = signals.next() => Ok(None),
     };
     let node = match started {
-        Ok(Some(node)) => node,
-        Ok(None) => return roles.stop().await.map_err(E::from),
+        Ok(node) => node,
         Err(error) => {
             roles.abandon().await;
             return Err(error.into());
         }
     };
-    announce(&node)?;
-    tokio::select! {
-        _ = signals.next() => roles.stop().await.map_err(E::from),
-        failure = roles.failure("keep the node running") => {
-            roles.abandon().await;
-            Err(failure.into())
+    if let Some(node) = &node {
+        announce(node)?;
+        tokio::select! {
+            _ = signals.next() => {}
+            failure = roles.failure("keep the node running") => {
+                roles.abandon().await;
+                return Err(failure.into());
+            }
         }
     }
+    let mut stopped = Ok(());
+    if shutdown::is_machine_stopping().await {
+        if let Some(node) = &node {
+            shutdown::drain(node).await;
+        }
+        roles.pause().cancel();
+        stopped = shutdown::stop_applications(&heart).await;
+    }
+    roles.stop().await.and(stopped).map_err(E::from)
 }
 
 async fn join_now(

@@ -69,6 +69,15 @@ pub const UNDRAIN: Endpoint<NodeId, NoQuery, (), ()> = Endpoint::post(
 .answers(204)
 .role(UserRole::Operator);
 
+/// Drain a node until its agent starts again. The node repeats this to learn how many instances are left.
+pub const SHUTDOWN: Endpoint<(), NoQuery, Json<ShutdownNotice>, Json<ShutdownProgress>> =
+    Endpoint::post(
+        "/v1/shutdowns",
+        "drain the node for its shutdown",
+        "Drain a node until its agent starts again",
+    )
+    .access(Access::Node);
+
 /// Watch what a node should run.
 pub const ASSIGNMENT: Endpoint<NodeId, WatchQuery, (), Watch<Assignment>> = Endpoint::get(
     "/v1/nodes/{node}/assignment",
@@ -133,6 +142,22 @@ pub struct ApiProxyKey {
 pub struct NodeRegistered {
     /// The ID of the node.
     pub node: NodeId,
+}
+
+/// A node's notice that its machine is shutting down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ShutdownNotice {
+    /// The ID of the node.
+    pub node: NodeId,
+}
+
+/// How far the drain before a shutdown has got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ShutdownProgress {
+    /// False if the node is not drained, because no other machine could take over.
+    pub is_draining: bool,
+    /// The instances that still run on the node, and that another node can take.
+    pub moving: u64,
 }
 
 /// A request to join the cluster as a node.

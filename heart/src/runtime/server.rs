@@ -7,6 +7,21 @@ use common::instance::{Failure, FailureCode};
 use super::{Runtime, Start, Versions};
 use crate::failure::failure;
 use crate::server::{LOCAL, ServerKind};
+use crate::shim::StoredSpecification;
+
+/// The verb of `pm` that runs a server.
+const VERB: &str = "server";
+
+/// True if the run in this directory is a managed server. Blocks.
+#[must_use]
+pub fn is_managed_server(run_directory: &Path) -> bool {
+    StoredSpecification::read(run_directory).is_ok_and(|stored| {
+        matches!(
+            stored.specification.arguments.as_slice(),
+            [_, verb, runtime, ..] if verb == VERB && runtime.starts_with("paasmaker.server.")
+        )
+    })
+}
 
 /// Executes [`server`](crate::server).
 impl Runtime for &'static ServerKind {
@@ -29,7 +44,7 @@ impl Runtime for &'static ServerKind {
         })?;
         let words = [
             text(start.pm),
-            "server".to_owned(),
+            VERB.to_owned(),
             self.runtime.to_owned(),
             program,
         ];

@@ -1,5 +1,8 @@
 //! Starts, kills and pauses agents, and simulates power failures.
 
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+
 use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::Signal;
 
@@ -50,6 +53,20 @@ impl NamespaceCluster {
     pub async fn end_agent(&mut self, machine: u8) -> Result<()> {
         self.signal_agent(machine, Signal::SIGTERM)?;
         self.agent_ends(machine).await
+    }
+
+    /// Stops an agent as systemd does when the machine shuts down. Its next start is in a new boot.
+    ///
+    /// # Errors
+    /// If it is not running, or does not exit.
+    pub async fn shut_down(&mut self, machine: u8) -> Result<()> {
+        let systemctl = self.data(machine).with_file_name("systemctl");
+        fs::write(&systemctl, "#!/bin/sh\necho stopping\nexit 1\n")
+            .and_then(|()| fs::set_permissions(&systemctl, Permissions::from_mode(0o755)))
+            .context("writing a systemctl")?;
+        self.end_agent(machine).await?;
+        fs::remove_file(systemctl).context("removing a systemctl")?;
+        self.machine_mut(machine)?.boot()
     }
 
     /// Waits until an agent has ended.

@@ -190,20 +190,22 @@ impl Machine {
         Ok(())
     }
 
-    /// A command that runs on this machine.
+    /// A command that runs on this machine, and finds programs in its directory first.
     fn command(&self, network: &Network, program: &Path) -> Command {
-        network.command(self.number, &self.boot_id(), self.disk.as_ref(), program)
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let mut places = vec![self.directory.clone()];
+        places.extend(std::env::split_paths(&path));
+        let mut command =
+            network.command(self.number, &self.boot_id(), self.disk.as_ref(), program);
+        if let Ok(path) = std::env::join_paths(places) {
+            command.env("PATH", path);
+        }
+        command
     }
 
     /// A command that a user runs on this machine, with its `pm` and its data directory.
     pub(super) fn typed(&self, network: &Network, program: &str) -> Command {
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        let mut places = vec![self.directory.clone()];
-        places.extend(std::env::split_paths(&path));
         let mut command = self.command(network, Path::new(program));
-        if let Ok(path) = std::env::join_paths(places) {
-            command.env("PATH", path);
-        }
         command.env("PM_DATA_DIR", self.data());
         command
     }

@@ -17,6 +17,7 @@ mod pacemakers;
 mod packages;
 mod partition;
 mod power;
+mod reboot;
 mod settings;
 mod shared_directories;
 mod smoke;

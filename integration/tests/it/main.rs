@@ -81,6 +81,8 @@ mod statistics;
 #[cfg(test)]
 mod support;
 #[cfg(test)]
+mod systemd;
+#[cfg(test)]
 mod typing;
 #[cfg(test)]
 mod upgrade;

@@ -68,6 +68,7 @@ commands! {
     nodes::join { CreateJoinToken, JoinNode }
     nodes::membership { NoteMemberRemoved }
     nodes::readmit { ReadmitNode }
+    nodes::shutdown { DrainForShutdown }
     people::persons { InvitePerson, RemovePerson, SetRole, SetProvider }
     people::sessions { LogIn, LogOut }
     people::tokens { CreateToken, RevokeToken, NoteTokenUse }

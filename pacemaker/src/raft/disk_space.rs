@@ -89,6 +89,7 @@ fn is_way_out(command: &Command) -> bool {
         | Command::StopVersion(_)
         | Command::DeregisterVersion(_)
         | Command::DrainNode(_)
+        | Command::DrainForShutdown(_)
         | Command::RemoveNode(_)
         | Command::ForgetPackages(_) => true,
         _ => false,

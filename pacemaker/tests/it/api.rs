@@ -100,6 +100,7 @@ async fn token_of_a_node_serves_hearts_and_routers_only() {
         "GET /v1/pacemakers",
         "GET /v1/routers/certificates",
         "POST /v1/clock",
+        "POST /v1/shutdowns",
         "GET /v1/door",
         "GET /v1/sessions/current",
         "DELETE /v1/sessions/current",

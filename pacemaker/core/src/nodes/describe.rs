@@ -105,6 +105,9 @@ impl Transition<'_> {
         if let Some(node) = self.node(id) {
             node.node.description = description.clone();
             node.registered = now;
+            if std::mem::take(&mut node.is_shutting_down) {
+                node.is_draining = false;
+            }
             node.silent.retain(|role| description.roles.contains(role));
             refresh(node);
         }
@@ -135,6 +138,7 @@ impl Transition<'_> {
             instances: BTreeSet::new(),
             builds: BTreeSet::new(),
             is_draining: false,
+            is_shutting_down: false,
             starting: Some(0),
             altered: Generation(0),
             changed: Generation(0),

@@ -189,7 +189,11 @@ impl State {
 }
 
 impl Transition<'_> {
-    fn set_draining(&mut self, id: NodeId, is_draining: bool) -> Result<Outcome, Rejection> {
+    pub(super) fn set_draining(
+        &mut self,
+        id: NodeId,
+        is_draining: bool,
+    ) -> Result<Outcome, Rejection> {
         for application in self.applications_on(id) {
             self.application(application);
         }
@@ -197,6 +201,7 @@ impl Transition<'_> {
             return Err(unknown(id));
         };
         node.is_draining = is_draining;
+        node.is_shutting_down = false;
         refresh(node);
         self.update_brief(id);
         Ok(Outcome::Done)

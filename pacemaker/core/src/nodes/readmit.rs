@@ -57,6 +57,7 @@ impl LogCommand for ReadmitNode {
             registered: change.now(),
             silent: BTreeSet::new(),
             is_draining: false,
+            is_shutting_down: false,
             ..record
         });
         change.state.removed_nodes.remove(&id);

@@ -23,9 +23,12 @@ pub struct NodeRecord {
     pub instances: BTreeSet<InstanceId>,
     /// Jobs whose build is assigned to this node.
     pub builds: BTreeSet<JobId>,
-    /// True while an administrator drains it, even if it is silent.
+    /// True while it is being drained, even if it is silent.
     #[serde(default)]
     pub is_draining: bool,
+    /// True if it is drained only because its machine shuts down. The drain ends when it registers again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_shutting_down: bool,
     /// The number of its instances that should run but do not yet, if it has been counted.
     #[serde(default)]
     pub starting: Option<u64>,

@@ -28,6 +28,7 @@ mod runs;
 mod services;
 mod settings;
 mod shared_directories;
+mod shutdowns;
 mod switchovers;
 mod upgrades;
 mod workers;

@@ -1,16 +1,20 @@
-//! What administrators do with nodes: drain, remove and readmit them.
+//! What administrators do with nodes: drain, remove and readmit them. A node also drains itself for a shutdown.
 
 use std::sync::Arc;
 
-use common::api::NodeView;
-use common::api::nodes::{DELETE, DRAIN, NodeRemoval, READMIT, UNDRAIN, VIEW};
+use common::api::nodes::{
+    DELETE, DRAIN, NodeRemoval, READMIT, SHUTDOWN, ShutdownNotice, ShutdownProgress, UNDRAIN, VIEW,
+};
+use common::api::{NoQuery, NodeView};
 use common::assignment::REPORT_INTERVAL;
 use common::id::NodeId;
 use common::node::NodeState;
 use common::time::{Span, Timestamp};
 use http::StatusCode;
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, DrainNode, ReadmitNode, RemoveNode, UndrainNode};
+use pacemaker_core::command::{
+    Command, DrainForShutdown, DrainNode, ReadmitNode, RemoveNode, UndrainNode,
+};
 use pacemaker_core::sightings::Sightings;
 
 use crate::http::Api;
@@ -31,6 +35,7 @@ pub(super) fn endpoints() -> Vec<Route> {
         typed(&READMIT, readmit),
         typed(&DRAIN, drain),
         typed(&UNDRAIN, undrain),
+        typed(&SHUTDOWN, shutdown),
     ]
 }
 
@@ -87,6 +92,27 @@ async fn undrain(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<()> {
     let command = Command::UndrainNode(UndrainNode { node: call.path });
     api.propose(call.key.once(command)).await?;
     Ok(())
+}
+
+async fn shutdown(
+    api: Arc<Api>,
+    call: Call<(), NoQuery, ShutdownNotice>,
+) -> ApiResult<ShutdownProgress> {
+    let node = call.body.node;
+    call.caller.speaks_for(node)?;
+    // A pacemaker that is cut off would report the same instances forever, and delay the shutdown.
+    api.proposer.barrier().await?;
+    let (was_draining, has_others) = api
+        .replica
+        .read(|state| (state.is_draining(node), state.has_other_serving_node(node)));
+    if has_others && !was_draining {
+        let command = Command::DrainForShutdown(DrainForShutdown { node });
+        api.propose(call.key.once(command)).await?;
+    }
+    Ok(ShutdownProgress {
+        is_draining: was_draining || has_others,
+        moving: api.replica.read(|state| state.movable_instances_on(node)) as u64,
+    })
 }
 
 /// A pacemaker must leave the group first: once the node is forgotten, the others no longer listen to it, and its vote

@@ -80,6 +80,7 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("get", nodes::PACEMAKERS.path, Known),
     ("get", nodes::API_PROXY_KEY.path, Nodes),
     ("post", nodes::CLOCK.path, Nodes),
+    ("post", nodes::SHUTDOWN.path, Nodes),
     ("post", nodes::LIST.path, Nodes),
     ("post", nodes::REPORT.path, Nodes),
     ("get", nodes::ASSIGNMENT.path, HEART),

@@ -1,0 +1,94 @@
+//! Prepares the node for a shutdown or reboot of its machine, while the network is still up.
+//!
+//! ```text
+//! SIGTERM ─► is systemd stopping? ── no ─────────────────────────────────────────────────┐
+//!                     └─ yes ─► drain ─► stop applications ─► stop managed servers ─► stop the roles
+//! ```
+//! The drain ends when the next agent registers the node.
+
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use common::api::nodes::{SHUTDOWN, ShutdownNotice};
+use common::node::Role;
+use heart::runtime::is_managed_server;
+use host::error_chain;
+use tokio::process::Command;
+use tokio::time::{Instant, MissedTickBehavior, timeout};
+
+use crate::applications;
+use crate::error::Error;
+use crate::node::RunningNode;
+
+/// How long systemd may take to respond. It is busy during a shutdown, but normally needs milliseconds.
+const SYSTEMD_LIMIT: Duration = Duration::from_secs(10);
+/// The longest drain: enough for most applications to start elsewhere and to finish their requests here.
+const DRAIN_LIMIT: Duration = Duration::from_secs(120);
+/// How long the pacemakers may be silent during the drain: enough for an election.
+const SILENCE_LIMIT: Duration = Duration::from_secs(5);
+/// How long a drained router keeps serving at least. `packaging/haproxy.cfg` needs two seconds to notice the drain.
+const BALANCER_WAIT: Duration = Duration::from_secs(4);
+/// The time between two requests for the progress of the drain.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// True if systemd is shutting the machine down. False on a machine without systemd.
+pub(crate) async fn is_machine_stopping() -> bool {
+    let asked = Command::new("systemctl")
+        .arg("is-system-running")
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .output();
+    // The exit code is not zero for any state but `running`.
+    matches!(timeout(SYSTEMD_LIMIT, asked).await, Ok(Ok(output)) if output.stdout.trim_ascii() == b"stopping")
+}
+
+/// Moves the node's instances to other machines, as far as that is possible. The shutdown continues in any case.
+pub(crate) async fn drain(node: &RunningNode) {
+    tracing::info!("the machine is shutting down");
+    let drained = timeout(DRAIN_LIMIT, wait_for_drain(node)).await;
+    let too_long = |_| Err(format!("it took more than {} s", DRAIN_LIMIT.as_secs()));
+    if let Err(error) = drained.unwrap_or_else(too_long) {
+        tracing::warn!(error, "could not drain this node before its shutdown");
+    }
+}
+
+async fn wait_for_drain(node: &RunningNode) -> Result<(), String> {
+    let notice = ShutdownNotice {
+        node: node.addresses.node,
+    };
+    let has_router = node.roles.contains(&Role::Router);
+    let mut interval = tokio::time::interval(POLL_INTERVAL);
+    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut heard = Instant::now();
+    let mut drained_since = None;
+    loop {
+        interval.tick().await;
+        let asked = node.client.change(&SHUTDOWN, (), &notice, None);
+        let progress = match timeout(SILENCE_LIMIT, asked).await {
+            Ok(Ok(progress)) => progress,
+            Ok(Err(error)) if error.is_unreachable() && heard.elapsed() < SILENCE_LIMIT => continue,
+            Ok(Err(error)) => return Err(error_chain(&error)),
+            Err(_) => return Err("no pacemaker responds".to_owned()),
+        };
+        heard = Instant::now();
+        let drained_for = drained_since.get_or_insert(heard).elapsed();
+        let gets_requests = has_router && progress.is_draining && drained_for < BALANCER_WAIT;
+        if progress.moving == 0 && !gets_requests {
+            return Ok(());
+        }
+    }
+}
+
+/// Stops all processes of a paused heart, each with its signal and grace period. Managed servers come last, because
+/// applications may write to them while they stop.
+pub(crate) async fn stop_applications(heart: &Path) -> Result<(), Error> {
+    let applications = applications::running_where(heart, |run| !is_managed_server(run));
+    applications::stop(&applications).await?;
+    // This includes processes whose start was in progress when the heart paused.
+    let rest = applications::running(heart);
+    applications::stop(&rest).await?;
+    let processes = applications.len() + rest.len();
+    tracing::info!(processes, "stopped the applications for the shutdown");
+    Ok(())
+}

@@ -1,0 +1,85 @@
+//! Drains a node whose machine shuts down, until its agent registers again.
+
+use common::id::NodeId;
+use common::instance::InstanceState;
+use common::node::{NodeState, Role};
+use serde::{Deserialize, Serialize};
+
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::instances::Instance;
+use crate::records::outcome::{Outcome, Rejection};
+use crate::state::State;
+use crate::transition::Transition;
+
+/// Drains a node until it registers again, which its agent does at every start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrainForShutdown {
+    /// The node.
+    pub node: NodeId,
+}
+
+impl LogCommand for DrainForShutdown {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::third("draining a machine that shuts down"))
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditNote> {
+        let node = state.node_in_words(self.node);
+        Some(AuditNote::cluster(format!(
+            "drained {node} for a shutdown of its machine"
+        )))
+    }
+
+    /// A drain that an administrator ordered stays as it is, and outlasts the reboot.
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        if change.state.is_draining(self.node) {
+            return Ok(Outcome::Done);
+        }
+        let outcome = change.set_draining(self.node, true)?;
+        if let Some(node) = change.node(self.node) {
+            node.is_shutting_down = true;
+        }
+        Ok(outcome)
+    }
+}
+
+impl State {
+    /// True if another machine with a heart or a router is up.
+    ///
+    /// One that is being drained counts too. If all machines shut down together, the last one is then drained as well,
+    /// and the others do not wait for it to take their instances.
+    #[must_use]
+    pub fn has_other_serving_node(&self, id: NodeId) -> bool {
+        self.nodes.values().any(|other| {
+            other.node.id != id
+                && other.node.state != NodeState::Down
+                && (other.has_role(Role::Heart) || other.has_role(Role::Router))
+        })
+    }
+
+    /// The number of instances that run on a node and could run on another. Instances with data there cannot.
+    #[must_use]
+    pub fn movable_instances_on(&self, id: NodeId) -> usize {
+        let can_move = |instance: &&Instance| {
+            let application = self.applications.get(&instance.application);
+            application
+                .and_then(|application| application.versions.get(&instance.version))
+                .and_then(|version| version.instance_type(&instance.instance_type))
+                .is_some_and(|spec| self.has_feasible_node(spec, &[id]))
+        };
+        let runs = |instance: &&Instance| {
+            let state = instance.seen.state;
+            matches!(state, InstanceState::Running | InstanceState::Stopping)
+        };
+        let placed = self
+            .nodes
+            .get(&id)
+            .into_iter()
+            .flat_map(|node| &node.instances);
+        placed
+            .filter_map(|instance| self.instances.get(instance))
+            .filter(runs)
+            .filter(can_move)
+            .count()
+    }
+}
