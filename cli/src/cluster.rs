@@ -1,6 +1,8 @@
 //! `pm cluster`: creates a cluster, lets machines join it, and shows its state.
 
+mod disk;
 pub(crate) mod init;
+pub(crate) mod rebalance;
 pub(crate) mod recover;
 mod status;
 
@@ -23,6 +25,10 @@ pub(crate) enum ClusterVerb {
     Init(Box<init::InitArguments>),
     /// Show the state of the pacemakers, and any problems.
     Status,
+    /// Show what takes disk space, by machine and application.
+    Disk,
+    /// Spread the instances evenly over the machines, one at a time and without losing a request.
+    Rebalance(rebalance::RebalanceArguments),
     /// Print a join token, and the command to run on the new machine.
     Token(TokenArguments),
     /// Take a pacemaker out of the Raft group for good.
@@ -78,6 +84,8 @@ pub(crate) async fn run(connection: &Connection, verb: &ClusterVerb) -> Result<(
             unreachable!("it runs without a cluster")
         }
         ClusterVerb::Status => status::run(connection).await,
+        ClusterVerb::Disk => disk::run(connection).await,
+        ClusterVerb::Rebalance(arguments) => rebalance::run(connection, arguments).await,
         ClusterVerb::Token(arguments) => token(connection, arguments).await,
         ClusterVerb::Remove { node } => remove(connection, connection.node(node).await?).await,
     }

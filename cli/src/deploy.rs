@@ -142,7 +142,11 @@ pub(crate) async fn deploy_source(
         directory: &source.directory,
         named,
     };
-    match deploy_checked(&connection, arguments, manifest, &project).await {
+    let deployed = deploy_checked(&connection, arguments, manifest, &project).await;
+    if deployed.is_ok() {
+        crate::access::refresh(&connection.client, &connection.url).await;
+    }
+    match deployed {
         // Another deployment of the same commit finished while this one waited for its turn.
         Err(error) if error.code == code::UNCHANGED => {
             let unchanged = find_unchanged(&connection, arguments, &application).await?;

@@ -62,6 +62,7 @@ mod validate;
 mod value;
 mod verbs;
 mod version;
+mod what_if;
 mod why;
 mod workspace;
 

@@ -245,6 +245,8 @@ mod tests {
             since: Timestamp(0),
             unreachable_from: Vec::new(),
             unready: None,
+            is_overloaded: false,
+            is_moving: false,
             usage: None,
         };
         let mut web = InstanceTypeView {

@@ -140,13 +140,18 @@ fn retreats(view: &ApplicationView) -> String {
     lines.collect()
 }
 
-/// A line for each instance whose health path responds with an error.
+/// A line for each instance that is too slow, or whose health path responds with an error.
 fn unready_instances(view: &ApplicationView) -> String {
     let types = view.versions.iter().flat_map(|one| &one.instance_types);
     let instances = types.flat_map(|instance_type| &instance_type.instances);
     let lines = instances.filter_map(|instance| {
-        let reason = printable(instance.unready.as_ref()?);
         let id = instance.id;
+        if instance.is_overloaded {
+            return Some(format!(
+                "instance {id} is too slow for its load: scale it; `pm why instance:{id}` shows how\n"
+            ));
+        }
+        let reason = printable(instance.unready.as_ref()?);
         Some(format!(
             "instance {id} is not healthy: {reason}; `pm why instance:{id}` shows details\n"
         ))
@@ -343,6 +348,8 @@ fn instance_rows(version: &VersionView) -> impl Iterator<Item = Vec<String>> {
                 }
                 if instance.unready.is_some() {
                     state.push_str(" (unhealthy)");
+                } else if instance.is_overloaded {
+                    state.push_str(" (too slow)");
                 }
                 vec![
                     format!("{}{mark}", version.number),

@@ -17,7 +17,7 @@ use crate::{
     access, agent, audit, cert, cluster, completions, console, cron, delete, deploy, dev, domain,
     env, git, init, job, keep, login, logs, man_pages, node, offer, promote, release, repository,
     restart, rollback, route, run, runtime, scale, service, status, token, top, user, validate,
-    version, why, workspace,
+    version, what_if, why, workspace,
 };
 
 /// Output and exit codes, explained once in `pm --help`.
@@ -150,6 +150,9 @@ pub(crate) enum Verb {
     /// Create a cluster, add machines to it, and show its state.
     #[command(subcommand)]
     Cluster(cluster::ClusterVerb),
+    /// Show the consequences of an event, such as losing a machine, without changing anything.
+    #[command(subcommand)]
+    WhatIf(what_if::WhatIfVerb),
     /// List, show, drain and remove the nodes of the cluster.
     #[command(subcommand)]
     Node(node::NodeVerb),
@@ -213,6 +216,7 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> Result<(), CommandEr
             wait(cluster::recover::run(&verb, output))
         }
         Verb::Cluster(verb) => connected(global, &verb, cluster::run),
+        Verb::WhatIf(verb) => connected(global, &verb, what_if::run),
         Verb::Node(verb) => connected(global, &verb, node::run),
         Verb::Completions(verb) => completions::run(&verb, Arguments::command(), output),
         Verb::ManPages(verb) => man_pages::run(&verb, Arguments::command()),

@@ -15,6 +15,7 @@ use crate::id::{
 use crate::instance::{Failure, InstanceGoal, InstanceState};
 use crate::keep::{AssignedKeep, UnkeptFiles};
 use crate::protocol::ProtocolVersion;
+use crate::public_url::RouterPorts;
 use crate::secret::{Hidden, Secret};
 use crate::shared_directory::SharedDirectory;
 use crate::time::{Span, Timestamp};
@@ -336,6 +337,9 @@ pub struct HeartReport {
     /// The programs that its managed servers need, but that are no longer installed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_programs: Vec<MissingProgram>,
+    /// The instances whose queue of connections was full in the last seconds.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub overloaded: BTreeSet<InstanceId>,
     /// The heart's protocol version.
     #[serde(
         rename = "release",
@@ -503,6 +507,9 @@ pub struct RouterReport {
     /// a pacemaker has asked about. Other instances are omitted.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub reached: BTreeMap<InstanceId, bool>,
+    /// The ports that it listens on; none if the router does not report them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ports: Option<RouterPorts>,
     /// The router's protocol version.
     #[serde(
         rename = "release",

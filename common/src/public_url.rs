@@ -1,11 +1,16 @@
 //! The public URLs of hostnames, as browsers show them.
 
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
 /// The default ports, which browsers leave out.
 const HTTP: u16 = 80;
 const HTTPS: u16 = 443;
 
 /// The public ports of the routers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 pub struct RouterPorts {
     /// The port for HTTP.
     pub http: u16,

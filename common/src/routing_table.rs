@@ -65,6 +65,10 @@ pub struct Backend {
     pub version: VersionNumber,
     /// The address and port that it listens on.
     pub address: SocketAddr,
+    /// True while its queue of connections is full. It is silent like a dead machine then, but it answers what it has
+    /// accepted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_overloaded: bool,
 }
 
 impl RoutingTable {

@@ -1,7 +1,7 @@
 //! The paths of all files in the heart's data directory.
 //!
 //! ```text
-//! <data>/journal.redb, assignment.json, assignment.new.json, secrets.key, lease, lock
+//! <data>/journal.redb, assignment.json, assignment.new.json, secrets.key, lease, lock, reserve
 //! <data>/packages/<digest>/{tree,about.json}   <data>/packages/partial/…
 //! <data>/trees/<version>-<digest>-<user>
 //! <data>/instances/<id>/{tree,layer,run,startup,keep,keep.json,log,tmp,bin}, or `code` in place of `tree` and `layer`
@@ -88,14 +88,29 @@ impl Directories {
         self.root.join("trees")
     }
 
+    /// The persistent directories of all applications.
+    pub(crate) fn all_data(&self) -> PathBuf {
+        self.root.join("data")
+    }
+
+    /// The caches of all applications.
+    pub(crate) fn caches(&self) -> PathBuf {
+        self.root.join("cache")
+    }
+
+    /// The logs of the removed instances of all applications.
+    pub(crate) fn logs(&self) -> PathBuf {
+        self.root.join("logs")
+    }
+
     /// The application's persistent directories on this node.
     pub(crate) fn data(&self, application: ApplicationId) -> PathBuf {
-        self.root.join("data").join(application.to_string())
+        self.all_data().join(application.to_string())
     }
 
     /// The cache of the application's builds.
     pub(crate) fn cache(&self, application: ApplicationId) -> PathBuf {
-        self.root.join("cache").join(application.to_string())
+        self.caches().join(application.to_string())
     }
 
     /// The file that says which kind of sandbox worked here.
@@ -122,7 +137,7 @@ impl Directories {
 
     /// The logs of removed instances.
     pub(crate) fn kept_logs(&self) -> KeptLogs {
-        KeptLogs::new(self.root.join("logs"))
+        KeptLogs::new(self.logs())
     }
 
     pub(crate) fn builds(&self) -> PathBuf {

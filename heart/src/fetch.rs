@@ -19,6 +19,7 @@ use std::time::SystemTime;
 
 use common::assignment::PackageReference;
 use common::digest::Digest;
+use common::id::ApplicationId;
 use common::instance::{Failure, FailureCode};
 use host::{is_full, remove_if_present};
 use pacemaker_client::Client;
@@ -58,6 +59,8 @@ pub(crate) struct Packages {
     leases: Mutex<HashMap<Digest, usize>>,
     /// The packages that the last assignment needs. Others are removed when disk space is short.
     needed: Mutex<BTreeSet<Digest>>,
+    /// The application of each package that an assignment has named since the start.
+    owners: Mutex<HashMap<Digest, ApplicationId>>,
     /// Held while copying with little disk space left: two copies would both rely on the same free space.
     tight_copy: Mutex<()>,
     /// True once the disk has failed to write something.
@@ -138,6 +141,7 @@ impl Packages {
             permits: Semaphore::new(FETCHES_AT_ONCE),
             fetching: Mutex::default(),
             leases: Mutex::default(),
+            owners: Mutex::default(),
             needed: Mutex::default(),
             tight_copy: Mutex::default(),
             unflushed: AtomicBool::new(false),

@@ -21,6 +21,7 @@ use crate::shim::{ProcessIdentity, children};
 use socket::Socket;
 
 pub use socket::is_local;
+pub(crate) use socket_diag::ports_with_full_queues;
 
 /// The pause between the first checks, which is short because most applications listen immediately…
 pub(crate) const FIRST_LOOKS_EVERY: Duration = Duration::from_millis(1);

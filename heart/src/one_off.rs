@@ -26,6 +26,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use crate::disk_reserve;
 use crate::environment;
 use crate::execute::{Executor, Launch, OneOff};
 use crate::runs;
@@ -81,6 +82,11 @@ pub(crate) fn begin(
     executor.spawn(async move {
         let _permit = permit;
         let id = run.assigned.id;
+        let root = task.directories.root().to_owned();
+        let released = tokio::task::spawn_blocking(move || disk_reserve::release_if_full(&root));
+        if let Ok(Err(error)) = released.await {
+            tracing::warn!(%error, "could not make room for a one-off command");
+        }
         let end = carry_out(&task, run, input, &sender, &cancelled).await;
         let end = end.unwrap_or_else(|failure| RunEnd {
             code: None,

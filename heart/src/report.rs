@@ -4,6 +4,7 @@
 //! and changes in the meantime are combined into one.
 
 mod load;
+mod overload;
 
 pub use load::read as machine_load;
 
@@ -57,6 +58,7 @@ impl Reporter {
         let mut beat = tokio::time::interval(REPORT_INTERVAL.duration());
         beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut is_heard = true;
+        let mut overloads = overload::Overloads::default();
         let missing = watch_programs(self.assignments.clone(), self.talking.directories.clone());
         loop {
             tokio::select! {
@@ -90,6 +92,7 @@ impl Reporter {
                     incarnation,
                     sequence,
                     assignment: snapshot.assignment,
+                    overloaded: overloads.look(&snapshot.instances),
                     instances: snapshot.instances,
                     builds: snapshot.builds,
                     load: load::read(self.talking.directories.root()),

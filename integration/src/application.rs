@@ -7,6 +7,15 @@ use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+const SLOW_SERVER: &str = r#"import os, time
+from wsgiref.simple_server import make_server
+def application(environ, start_response):
+    time.sleep(1 if environ["PATH_INFO"] == "/slow" else 0)
+    start_response("200 OK", [("Content-Type", "text/plain")])
+    return [os.environ["PM_PUBLIC_URL"].encode()]
+make_server("0.0.0.0", int(os.environ["PORT"]), application).serve_forever()
+"#;
+
 /// A small Python server with the behavior that tests need; see the file.
 const SERVER: &str = include_str!("application/server.py");
 
@@ -41,6 +50,17 @@ impl TestApp {
         let application = Self::command(name, "python3 -u server.py %(port)d")?;
         application.file("server.py", SERVER)?;
         application.file("body.txt", body)?;
+        Ok(application)
+    }
+
+    /// A Python server that handles one request at a time, and takes a second for `/slow`. Its queue holds five
+    /// connections.
+    ///
+    /// # Errors
+    /// If the directory cannot be written.
+    pub fn slow_server(name: &str) -> Result<Self> {
+        let application = Self::command(name, "python3 -u slow.py")?;
+        application.file("slow.py", SLOW_SERVER)?;
         Ok(application)
     }
 

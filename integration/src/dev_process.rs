@@ -269,7 +269,9 @@ impl DevProcess {
         self.directory().join("data")
     }
 
-    fn config_home(&self) -> PathBuf {
+    /// The configuration directory of the user who started the cluster.
+    #[must_use]
+    pub fn config_home(&self) -> PathBuf {
         self.directory().join("config")
     }
 

@@ -9,8 +9,8 @@ mod disks;
 mod lifelike;
 mod machine;
 mod packages_disk;
+mod preloaded;
 mod views;
-mod wrong_clock;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

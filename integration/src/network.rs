@@ -251,6 +251,30 @@ impl Network {
         nft(&self.namespace(machine), &rule)
     }
 
+    /// Drops all packets from other machines to this one's API port, like a firewall that was just enabled.
+    ///
+    /// # Errors
+    /// If the tool fails.
+    pub fn close_api(&self, machine: u8) -> Result<()> {
+        let observer = self.observer();
+        let rule = format!(
+            "add rule inet faults hears iifname {CABLE} ip saddr != {observer} tcp dport 4250 drop"
+        );
+        nft(&self.namespace(machine), &rule)
+    }
+
+    /// Drops a random part of the packets from other machines to this one, like a bad cable.
+    ///
+    /// # Errors
+    /// If the tool fails.
+    pub fn lose_packets(&self, machine: u8, percent: u8) -> Result<()> {
+        let observer = self.observer();
+        let rule = format!(
+            "add rule inet faults hears iifname {CABLE} ip saddr != {observer} numgen random mod 100 < {percent} drop"
+        );
+        nft(&self.namespace(machine), &rule)
+    }
+
     /// Drops all packets between two machines. Both can reach the others.
     ///
     /// # Errors
@@ -287,8 +311,7 @@ impl Network {
         Ok(())
     }
 
-    /// Reverts all calls of [`isolate`](Self::isolate), [`deafen`](Self::deafen), [`mute`](Self::mute),
-    /// [`part`](Self::part), [`clog`](Self::clog) and [`close_instances`](Self::close_instances).
+    /// Lets all packets through again.
     ///
     /// # Errors
     /// If the tool fails.

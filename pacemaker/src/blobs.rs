@@ -8,7 +8,7 @@
 //! | [`growing`] | named by a number; written piece by piece, read and followed meanwhile | [`job_logs`], the same on all pacemakers; [`cron_logs`], where the request was made |
 //!
 //! Every file leaves room for the log on its disk ([`disk_space`]); one that does not fit is refused with an explanation.
-//! Files that the state does not name are deleted after an hour.
+//! Files that the state does not name are deleted after an hour; packages that it has forgotten, at once.
 //!
 //! This module never decides which files are named; that is up to the state.
 
@@ -40,7 +40,7 @@ pub(crate) use self::growing::AppendError;
 pub use self::job_logs::JOB_LOG_MAX_BYTES;
 pub(crate) use self::job_logs::{Chunk, ForwardOutcome, JobLogs, ShareError};
 pub(crate) use self::packages::Packages;
-use self::packages::UnusedPackages;
+use self::packages::{SWEEP_INTERVAL, SeenPackages, UnusedPackages};
 pub(crate) use self::push::PushError;
 pub(crate) use self::whole::{Incoming, ReceiveError, UploadProgress};
 use crate::metrics::Metrics;
@@ -86,20 +86,30 @@ impl Blobs {
                 self.packages.fetches.run(&replica),
                 self.packages.store.scrub(),
                 self.job_logs.tell_ends(&replica),
+                self.sweep_packages(&replica, &proposer),
                 self.collect(&replica, &proposer),
             )
         };
         shutdown.run_until_cancelled(keeping).await;
     }
 
+    async fn sweep_packages(&self, replica: &Arc<Replica>, proposer: &Proposer) {
+        let (mut unused, mut seen) = (UnusedPackages::default(), SeenPackages::default());
+        let mut interval = tokio::time::interval(SWEEP_INTERVAL);
+        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            interval.tick().await;
+            unused.forget(replica, proposer).await;
+            seen.delete_forgotten(&self.packages.store, replica).await;
+        }
+    }
+
     async fn collect(&self, replica: &Arc<Replica>, proposer: &Proposer) {
         let begun = Instant::now();
-        let mut needless = UnusedPackages::default();
         let mut interval = tokio::time::interval(COLLECT_INTERVAL);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             interval.tick().await;
-            needless.forget(replica, proposer).await;
             // The state that is applied here may be older than a file.
             if let Err(error) = proposer.barrier().await {
                 tracing::debug!(%error, "could not catch up with the log: deleting no files for now");

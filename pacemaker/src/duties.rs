@@ -12,11 +12,14 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use pacemaker_core::State;
+use pacemaker_core::command::Command;
+use pacemaker_core::records::people::{Author, PLATFORM};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use crate::raft::Proposer;
+use crate::random::random_key;
 use crate::replica::Replica;
 
 /// The longest time between two looks at the state: some tasks become due without a change.
@@ -46,6 +49,25 @@ pub(crate) trait Duty: Clone + Send + Sync + 'static {
 
     /// Tries to complete a task. After a pause, it may no longer be due.
     fn attempt(&self, task: &mut Self::Task) -> impl Future<Output = AttemptOutcome> + Send;
+}
+
+/// Proposes a command that a duty has decided on, with the platform as its author in the audit log.
+pub(crate) async fn propose_as_platform(
+    proposer: &Proposer,
+    command: Command,
+) -> Result<(), String> {
+    let key = random_key().ok_or("could not generate a key")?;
+    let author = Author {
+        name: PLATFORM.to_owned(),
+        address: None,
+    };
+    match proposer
+        .propose(command.with_key(key).with_author(Some(author)))
+        .await
+    {
+        Ok(outcome) => outcome.map(drop).map_err(|rejection| rejection.to_string()),
+        Err(error) => Err(error.to_string()),
+    }
 }
 
 /// What follows an attempt.

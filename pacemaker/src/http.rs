@@ -12,6 +12,7 @@ mod clocks;
 mod cluster;
 mod crons;
 mod deployments;
+mod disks;
 mod domains;
 mod endpoint;
 mod error;
@@ -25,6 +26,7 @@ mod jobs;
 mod join;
 mod keep;
 mod listen;
+mod moves;
 mod nodes;
 mod offers;
 mod openapi;
@@ -69,7 +71,6 @@ use common::api::BODY_MAX_BYTES;
 use common::metrics::Names;
 use common::public_url::RouterPorts;
 use http::{HeaderName, StatusCode};
-use pacemaker_client::Connections;
 use pacemaker_client::tls::Tls;
 use pacemaker_core::command::{Command, Outcome};
 use tokio::net::TcpListener;
@@ -94,6 +95,7 @@ use crate::http::fresh::ReadBarrier;
 use crate::leader::Leader;
 use crate::membership::Members;
 use crate::metrics::Metrics;
+use crate::node_requests::NodeRequests;
 use crate::one_off::OneOffs;
 use crate::passwords::Passwords;
 use crate::peer::Peers;
@@ -130,7 +132,7 @@ pub(crate) struct Api {
     pub(crate) wall_clock: WallClock,
     pub(crate) metrics: Metrics,
     /// Clients for the hearts' APIs.
-    pub(crate) nodes: Connections,
+    pub(crate) nodes: NodeRequests,
     /// Asks nodes for their statistics.
     pub(crate) statistics: Rounds,
     /// Authenticates requests to hearts in clusters without certificates.
@@ -198,6 +200,19 @@ impl Api {
     /// Proposes a command, and turns refusals and errors into failures.
     async fn propose(&self, command: Command) -> ApiResult<Outcome> {
         Ok(self.proposer.propose(command).await??)
+    }
+
+    /// Fails while the leader cannot reach this pacemaker, whose state then stays behind.
+    fn check_reached(&self) -> ApiResult<()> {
+        let Some(leader) = self.members.unheard_leader() else {
+            return Ok(());
+        };
+        Err(Failure::unavailable(
+            "unreachable_pacemaker",
+            format!(
+                "The leader, node {leader}, cannot reach this pacemaker. Use another one; on this machine, open the API port in the firewall, or correct `advertise`."
+            ),
+        ))
     }
 }
 

@@ -12,13 +12,15 @@
 mod probe;
 mod reach_checks;
 mod reports;
+mod witnesses;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use common::assignment::Report;
 use common::id::NodeId;
-use common::time::Timestamp;
+use common::time::{Span, Timestamp};
 use pacemaker_client::Connections;
 use pacemaker_core::Planner;
 use pacemaker_core::command::{Act, Command, Outcome};
@@ -30,6 +32,7 @@ use tokio_util::sync::CancellationToken;
 use crate::leader::probe::Prober;
 use crate::leader::reach_checks::ReachChecker;
 use crate::leader::reports::LatestReports;
+use crate::leader::witnesses::{ReceivedReports, Witnesses};
 use crate::metrics::{Metrics, SightingLabel};
 use crate::peer::{PeerResponse, Request};
 use crate::raft::{Proposer, Status};
@@ -61,6 +64,7 @@ const SIGHTINGS_PATIENCE: Duration = Duration::from_secs(2);
 pub(crate) struct Leader {
     proposer: Proposer,
     inbox: mpsc::Sender<Message>,
+    received: Arc<ReceivedReports>,
 }
 
 /// Why a report was not received, or the sightings could not be read.
@@ -86,6 +90,7 @@ impl Leader {
         if self.proposer.status().is_leader {
             return self.report_here(report).await;
         }
+        self.received.note(report.node);
         let request = Request::Report(Box::new(report));
         match self.ask(&request, REPORT_PATIENCE).await? {
             PeerResponse::Done => Ok(()),
@@ -103,6 +108,11 @@ impl Leader {
             .send(message)
             .await
             .map_err(|_| ReportError::Gone)
+    }
+
+    /// How long ago each node last sent a report to this follower.
+    pub(crate) fn heard(&self) -> BTreeMap<NodeId, Span> {
+        self.received.ages()
     }
 
     /// A copy of the leader's sightings.
@@ -171,6 +181,7 @@ pub(crate) struct LeaderLoop {
     is_refused: bool,
     prober: Prober,
     asker: ReachChecker,
+    witnesses: Witnesses,
 }
 
 impl LeaderLoop {
@@ -185,8 +196,10 @@ impl LeaderLoop {
         let leader = Leader {
             proposer: proposer.clone(),
             inbox: sender,
+            received: Arc::default(),
         };
         let leader_loop = Self {
+            witnesses: Witnesses::new(proposer.clone()),
             proposer,
             replica,
             metrics,
@@ -237,14 +250,13 @@ impl LeaderLoop {
                     Some(message) => self.hear(message),
                     None => return,
                 },
-                node = self.prober.answered() => {
-                    let now = self.replica.now();
-                    self.heard.sightings.probes.insert(node, now);
-                    false
-                }
+                node = self.prober.answered() => self.note_signs([(node, Span(0))].into()),
+                heard = self.witnesses.answered() => self.note_signs(heard),
                 _ = looking.tick(), if self.leading.is_some() => {
                     let now = self.replica.now();
-                    self.prober.look(&self.replica, &self.heard.sightings, now);
+                    if self.prober.look(&self.replica, &self.heard.sightings, now) {
+                        self.witnesses.ask();
+                    }
                     false
                 }
                 _ = asking.tick(), if self.leading.is_some() => {
@@ -273,6 +285,16 @@ impl LeaderLoop {
                 passed = Instant::now();
             }
         }
+    }
+
+    /// Records signs of life other than reports, each with its age. Returns false, because no pass is due.
+    fn note_signs(&mut self, ages: BTreeMap<NodeId, Span>) -> bool {
+        let now = self.replica.now();
+        for (node, age) in ages {
+            let known = self.heard.sightings.probes.entry(node).or_default();
+            *known = Timestamp(now.0.saturating_sub(age.0)).max(*known);
+        }
+        false
     }
 
     /// Takes a message and those that wait behind it. Returns true if a pass is due.

@@ -12,6 +12,9 @@
 
 mod clocks;
 mod disk_space;
+mod faults;
+mod handover;
+mod machines;
 mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +33,7 @@ use crate::raft::{CAUGHT_UP_ENTRIES, ProposeError, Proposer};
 use crate::replica::Replica;
 
 use self::clocks::Clocks;
+pub(crate) use self::machines::MachineChecker;
 pub(crate) use self::status::StatusSource;
 
 /// The longest time between two checks, so that peers which could not be reached are tried again.
@@ -55,6 +59,8 @@ pub(crate) struct Members {
     fetches: Fetches,
     source: StatusSource,
     clocks: Arc<Clocks>,
+    /// The leader, while it cannot reach this pacemaker.
+    unheard_leader: watch::Sender<Option<NodeId>>,
 }
 
 /// Why a member could not be removed.
@@ -86,6 +92,7 @@ impl Members {
             fetches,
             source,
             clocks: Arc::default(),
+            unheard_leader: watch::Sender::default(),
         }
     }
 
@@ -96,6 +103,13 @@ impl Members {
 
     /// Keeps the membership as it should be while this pacemaker leads. Runs until `stop`.
     pub(crate) async fn run(self, stop: CancellationToken) {
+        tokio::select! {
+            () = self.keep_membership(&stop) => {}
+            () = self.watch_reach() => {}
+        }
+    }
+
+    async fn keep_membership(&self, stop: &CancellationToken) {
         let mut changes = self.replica.changes();
         let mut interval = tokio::time::interval(LOOK_INTERVAL);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -355,7 +369,7 @@ impl Members {
 
 impl Members {
     /// The members that answer right now: a recent heartbeat is not enough to give up a vote for.
-    async fn live(&self, group: &Group) -> BTreeSet<NodeId> {
+    pub(crate) async fn live(&self, group: &Group) -> BTreeSet<NodeId> {
         let deadline = std::time::Instant::now() + HELLO_PATIENCE;
         let asking = group.members.iter().map(|member| async move {
             let number = member.number;

@@ -28,7 +28,7 @@ mod refusals;
 pub(crate) use self::adopt::adopt;
 pub(crate) use self::answers::ResponseSender;
 pub(crate) use self::connect::{
-    Credentials, Hello, MEMBER_REMOVED, PROTOCOL, RELEASE_TOO_OLD, headers,
+    Credentials, Hello, MEMBER_REMOVED, PROTOCOL, RELEASE_TOO_OLD, headers, is_expiry,
 };
 pub(crate) use self::group::{Group, Member, PeerAddress};
 pub(crate) use self::link::{CallError, Event, Lane, Link};

@@ -133,6 +133,7 @@ impl Service {
             Request::RemoveMember(node) => self.members.remove_here(node).await,
             Request::Status => PeerResponse::Status(Box::new(self.members.own_status())),
             Request::Group => PeerResponse::Group(Box::new(self.proposer.group())),
+            Request::Heard => PeerResponse::Heard(self.leader.heard()),
             Request::Ping => PeerResponse::Done,
             Request::Snapshot(_) => {
                 PeerResponse::Refused("a part of a snapshot came out of order".to_owned())

@@ -157,6 +157,7 @@ pub(crate) async fn start(
         room,
         working: TaskTracker::new(),
         removed: Arc::default(),
+        stands_last: Arc::default(),
     })
 }
 

@@ -25,14 +25,16 @@ use crate::certificates::CertificateKeeper;
 use crate::config::Config;
 use crate::crash_point::Crash;
 use crate::crons::{self, CronParts};
+use crate::crowded_disks::CrowdedDisks;
 use crate::duties::DutyLoop;
 use crate::error::Error;
 use crate::founding::prepare_cluster;
 use crate::http::{self, Api, Attempts, Certificates, Logins, TokenUses};
 use crate::identity::{Identity, random_id};
 use crate::leader::LeaderLoop;
-use crate::membership::{Members, StatusSource};
+use crate::membership::{MachineChecker, Members, StatusSource};
 use crate::metrics::Metrics;
+use crate::node_requests::NodeRequests;
 use crate::one_off::OneOffs;
 use crate::peer::{Credentials, Event, PeerAddress, Peers};
 use crate::peers::Pacemakers;
@@ -41,6 +43,7 @@ use crate::replica::Replica;
 use crate::repositories::{AbandonedPreviews, Repositories};
 use crate::sealing::Sealer;
 use crate::services::ServiceDuty;
+use crate::spreading::Spreading;
 use crate::statistics::Rounds;
 use crate::{scraper, thread};
 
@@ -160,7 +163,17 @@ async fn start_with(
         metrics.clone(),
         nodes.clone(),
     );
-    let members = members(&config, proposer, replica, &group.peers, &blobs.packages);
+    let nodes = NodeRequests {
+        connections: nodes,
+        token: Secret::new(config.node_token.clone()),
+    };
+    let members = members(
+        &config,
+        proposer,
+        replica,
+        (&group.peers, &nodes),
+        &blobs.packages,
+    );
     let cron_parts = cron_parts(&config, proposer, metrics, &blobs.cron_logs, &one_offs)?;
     let api = Arc::new(Api {
         proposer: proposer.clone(),
@@ -176,7 +189,7 @@ async fn start_with(
         wall_clock: config.wall_clock,
         pacemakers,
         metrics: metrics.clone(),
-        statistics: Rounds::new(nodes.clone(), config.node_token.clone()),
+        statistics: Rounds::new(nodes.clone()),
         nodes,
         node_token: config.node_token.clone(),
         tls: config.tls.clone(),
@@ -240,6 +253,16 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
     tasks.spawn(duties.clone().run(Discards(backups.clone())));
     tasks.spawn(duties.clone().run(TestRestores(backups.clone())));
     tasks.spawn(duties.clone().run(BackupSchedule(backups)));
+    tasks.spawn(
+        duties
+            .clone()
+            .run(Spreading::new(proposer, &api.leader, &api.replica)),
+    );
+    tasks.spawn(
+        duties
+            .clone()
+            .run(CrowdedDisks::new(proposer, &api.members, &api.replica)),
+    );
     tasks.spawn(duties.run(CertificateKeeper::new(proposer, one_offs)));
 }
 
@@ -254,7 +277,7 @@ fn members(
     config: &Config,
     proposer: &Proposer,
     replica: &Arc<Replica>,
-    peers: &Peers,
+    (peers, nodes): (&Peers, &NodeRequests),
     packages: &Packages,
 ) -> Members {
     Members::new(
@@ -265,6 +288,7 @@ fn members(
         StatusSource {
             data_dir: config.data_dir.clone(),
             tls: config.tls.clone(),
+            machines: Arc::new(MachineChecker::new(nodes.clone())),
         },
     )
 }

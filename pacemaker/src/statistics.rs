@@ -3,7 +3,6 @@
 //! The same question within a second gets the same answer, so many open pages cost the nodes no more than one.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -13,10 +12,11 @@ use common::node::Node;
 use common::statistics::{Amount, Machine, Question, Record, Subject, Window};
 use futures_util::{StreamExt as _, stream};
 use host::error_chain;
-use pacemaker_client::Connections;
 use pacemaker_client::tls::wall_clock;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout_at};
+
+use crate::node_requests::NodeRequests;
 
 /// How long a node may take. One that reads a busy month from its disk takes two seconds.
 const NODE_PATIENCE: Duration = Duration::from_secs(4);
@@ -55,27 +55,18 @@ pub(crate) struct MergedStatistics {
 type CachedAnswers = (Instant, Arc<OnceCell<Arc<MergedStatistics>>>);
 
 /// Asks nodes for their statistics.
+#[derive(Debug)]
 pub(crate) struct Rounds {
-    connections: Connections,
-    /// For clusters without certificates.
-    token: String,
+    requests: NodeRequests,
     kept: Mutex<BTreeMap<Subjects, CachedAnswers>>,
     /// Nodes that did not answer last time.
     doubted: Mutex<BTreeSet<NodeId>>,
 }
 
-/// Leaves out the token.
-impl fmt::Debug for Rounds {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Rounds").finish_non_exhaustive()
-    }
-}
-
 impl Rounds {
-    pub(crate) fn new(connections: Connections, token: String) -> Self {
+    pub(crate) fn new(requests: NodeRequests) -> Self {
         Self {
-            connections,
-            token,
+            requests,
             kept: Mutex::default(),
             doubted: Mutex::default(),
         }
@@ -150,17 +141,9 @@ impl Rounds {
             true => DOUBTED_PATIENCE,
             false => NODE_PATIENCE,
         };
-        let base = node.description.api.trim_end_matches('/');
-        let url = format!("{base}{}", OF_NODE.path);
         let asking = async {
-            let client = self
-                .connections
-                .to(node.id)
-                .map_err(|error| error_chain(&error))?;
-            let mut request = client.get(url).query(&question).timeout(patience);
-            if !self.connections.is_tls() {
-                request = request.bearer_auth(&self.token);
-            }
+            let request = self.requests.get(node, OF_NODE.path)?;
+            let request = request.query(&question).timeout(patience);
             let answer = request.send().await.map_err(|error| error_chain(&error))?;
             let answer = answer
                 .error_for_status()

@@ -54,6 +54,7 @@ fn table(backend: SocketAddr, hostnames: u64) -> Result<RoutingTable, Box<dyn Er
                 instance: InstanceId(number),
                 version: VersionNumber(1),
                 address: backend,
+                is_overloaded: false,
             }],
             hold: false,
             lacks_data: false,

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use common::assignment::{REPORT_INTERVAL, Report, RouterReport};
 use common::id::{InstanceId, NodeId};
 use common::protocol::ProtocolVersion;
+use common::public_url::RouterPorts;
 use pacemaker_client::Client;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -28,7 +29,7 @@ const POST_LIMIT: Duration = Duration::from_secs(6);
 pub(crate) async fn run(
     tables: Arc<Tables>,
     client: Client,
-    node: NodeId,
+    (node, ports): (NodeId, RouterPorts),
     shutdown: CancellationToken,
 ) {
     let incarnation = random::seed();
@@ -40,7 +41,7 @@ pub(crate) async fn run(
             cluster: tables.cluster(),
             node,
             heart: None,
-            router: Some(observe(&tables, incarnation, sequence)),
+            router: Some(observe(&tables, ports, incarnation, sequence)),
         };
         let posted = tokio::select! {
             posted = timeout(POST_LIMIT, client.report(&report)) => posted,
@@ -75,7 +76,7 @@ pub(crate) async fn run(
     }
 }
 
-fn observe(tables: &Tables, incarnation: u64, sequence: u64) -> RouterReport {
+fn observe(tables: &Tables, ports: RouterPorts, incarnation: u64, sequence: u64) -> RouterReport {
     // Read the table first: by then, every request that chose its backend from an older one has been counted.
     let routes = tables.applied();
     let newest = tables.current.load();
@@ -85,6 +86,7 @@ fn observe(tables: &Tables, incarnation: u64, sequence: u64) -> RouterReport {
         routes,
         in_flight: tables.with_registry(|registry| registry.draining(routes)),
         reached: verdicts(&newest.backends),
+        ports: Some(ports),
         protocol: ProtocolVersion::THIS,
     }
 }

@@ -9,6 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use common::metrics::Names;
+use common::public_url::RouterPorts;
 use common::statistics::Counters;
 use http::HeaderValue;
 use tokio::sync::mpsc;
@@ -155,8 +156,12 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
     let shutdown = shutdown.child_token();
 
     let files = (table_file, certificate_file);
+    let ports = RouterPorts {
+        http: address.port(),
+        https: https_address.map(|address| address.port()),
+    };
     let background = Background {
-        tasks: follow_cluster(&shared, &config, files, &shutdown),
+        tasks: follow_cluster(&shared, (&config, ports), files, &shutdown),
         log_writer,
     };
     Ok(Running {
@@ -206,7 +211,7 @@ fn bind(
 /// Starts the tasks that follow the cluster's state and report to it.
 fn follow_cluster(
     shared: &Arc<Shared>,
-    config: &Config,
+    (config, ports): (&Config, RouterPorts),
     (table_file, certificate_file): (TableFile, CertificateFile),
     shutdown: &CancellationToken,
 ) -> [JoinHandle<()>; 3] {
@@ -228,7 +233,7 @@ fn follow_cluster(
         tokio::spawn(report::run(
             tables(),
             client(),
-            config.node,
+            (config.node, ports),
             shutdown.clone(),
         )),
     ]

@@ -5,6 +5,7 @@
 //! everything else belongs to the roles.
 
 pub(crate) mod api_proxy;
+mod disk;
 mod listener;
 mod machine;
 mod readers;
@@ -17,13 +18,14 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::Router;
-use axum::extract::Request;
+use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use common::api::{PROBLEM_CONTENT_TYPE, Problem};
 use common::metrics::Names;
-use pacemaker_client::tls::Tls;
+use pacemaker_client::tls::{PeerIdentity, Tls};
 use pacemaker_client::{Client, Gate};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -57,7 +59,7 @@ pub(crate) struct Machine {
     pub(crate) data: PathBuf,
     /// Its statistics.
     pub(crate) statistics: Statistics,
-    /// Decides who may read the statistics.
+    /// Decides who may read the statistics and check the disk.
     pub(crate) gate: Gate,
 }
 
@@ -173,6 +175,7 @@ impl Port {
         } = machine;
         let readers = Readers::new(pacemakers, tls.clone());
         let own = tls.clone();
+        let for_pacemakers = statistics::routes(statistics).merge(disk::routes(data.clone()));
         self.add_metrics(Arc::new(move |_| machine::metrics(&data, own.as_ref())));
         let (health, metrics, held, rest) = (self.clone(), self.clone(), self.clone(), self);
         let routes = Router::new()
@@ -187,7 +190,7 @@ impl Port {
                     metrics.metrics(readers.access_for(&headers).await)
                 }),
             )
-            .merge(statistics::routes(statistics, gate))
+            .merge(for_pacemakers.route_layer(from_fn_with_state(gate, authorize)))
             .fallback(move |request: Request| async move { rest.pass(request).await });
         listener::serve(listener, tls, routes, shutdown).await;
         Ok(())
@@ -259,6 +262,21 @@ impl Port {
             }
         }
     }
+}
+
+/// Accepts requests with a permitted certificate or bearer token.
+async fn authorize(State(gate): State<Gate>, request: Request, next: Next) -> Response {
+    let peer = request.extensions().get::<PeerIdentity>();
+    if gate.admits(peer, request.headers()) {
+        return next.run(request).await;
+    }
+    problem(
+        StatusCode::UNAUTHORIZED,
+        "unauthorized",
+        "A valid bearer token or a pacemaker's certificate is needed.",
+        "to read a node's figures, ask a pacemaker at /v1/statistics or /v1/cluster/disks"
+            .to_owned(),
+    )
 }
 
 /// Returns a request for which no role has a route.

@@ -1,6 +1,7 @@
 //! `pm cluster status`: the group of pacemakers and its problems, in words.
 
 use common::api::{ClusterStatus, MemberView};
+use common::id::NodeId;
 
 use crate::connection::Connection;
 use crate::error::CommandError;
@@ -43,6 +44,7 @@ fn human(status: &ClusterStatus) -> String {
             "NAME",
             "PART",
             "STATE",
+            "REACHES",
             "LAG",
             "DISK FREE",
             "CERTIFICATE",
@@ -97,6 +99,7 @@ fn row(member: &MemberView) -> Vec<String> {
         member.name.clone(),
         word(&member.part),
         state.to_owned(),
+        member.cannot_reach.as_deref().map_or_else(unknown, reaches),
         member.lag.map_or_else(unknown, |lag| lag.to_string()),
         member
             .disk_available
@@ -105,6 +108,15 @@ fn row(member: &MemberView) -> Vec<String> {
         program(member).unwrap_or_else(unknown),
         member.api.clone(),
     ]
+}
+
+/// The nodes that a member reaches, given those that it does not.
+fn reaches(except: &[NodeId]) -> String {
+    if except.is_empty() {
+        return "all".to_owned();
+    }
+    let except: Vec<String> = except.iter().map(ToString::to_string).collect();
+    format!("all but {}", except.join(", "))
 }
 
 /// The protocol version that a member knows, and the version of its program.
@@ -119,7 +131,7 @@ fn program(member: &MemberView) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use common::api::MemberPart;
-    use common::id::{Generation, NodeId};
+    use common::id::Generation;
     use common::protocol::ProtocolVersion;
 
     use super::*;
@@ -147,11 +159,13 @@ mod tests {
                 release: Some("0.1.0".to_owned()),
                 known_release: Some(ProtocolVersion::FIRST),
                 clock_ahead_ms: Some(0),
+                cannot_reach: Some(vec![NodeId(4), NodeId(5)]),
             }],
             problems: Vec::new(),
         };
         let text = human(&status);
         assert!(text.contains("leader     node 1, term 3"), "{text}");
+        assert!(text.contains("all but 4, 5"), "{text}");
         assert!(text.contains("5 GB"), "{text}");
         assert!(text.contains("release    1\n"), "{text}");
         assert!(text.contains("1 (0.1.0)"), "{text}");

@@ -21,6 +21,8 @@ fn version(number: u64, state: VersionState, instances: &[u64]) -> VersionView {
         since: Timestamp(0),
         unreachable_from: Vec::new(),
         unready: None,
+        is_overloaded: false,
+        is_moving: false,
         usage: None,
     });
     VersionView {

@@ -11,7 +11,7 @@ mod tcp;
 mod terminal;
 
 pub use backoff::Backoff;
-pub use disk::{free_bytes, is_full};
+pub use disk::{free_bytes, is_full, used_bytes};
 pub use error::error_chain;
 pub use file::{create_private, create_private_directory, own, sync_directory, write_private};
 pub use mount::check_mounted;

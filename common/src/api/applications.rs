@@ -390,6 +390,12 @@ pub struct InstanceView {
     /// The failing response of its health path. Its requests go to other instances, if any are healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unready: Option<String>,
+    /// True while connections arrive faster than it accepts them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_overloaded: bool,
+    /// True while its replacement starts on another node, for a better spread.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_moving: bool,
     /// The resources that it uses, if its node has reported them. Only set when a single application is requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,

@@ -140,6 +140,10 @@ pub struct MemberView {
     /// How far its clock is ahead of the leader's, in milliseconds, if both respond.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_ahead_ms: Option<i64>,
+    /// The nodes that it cannot reach at their API port; none if that is unknown. Every pacemaker checks the other
+    /// pacemakers, and the one that answers checks the other nodes too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cannot_reach: Option<Vec<NodeId>>,
 }
 
 /// The role of a pacemaker in the Raft group.

@@ -28,6 +28,7 @@ impl Executor {
         let executor = self.clone();
         let deleted = assignment.deleted_applications.clone();
         let directories = deleted_directories(assignment);
+        let orphans = self.packages.note_owners(assignment);
         self.spawn(async move {
             let packages = Arc::clone(&executor.packages);
             let shared = executor.clone();
@@ -57,7 +58,10 @@ impl Executor {
                     tracing::warn!(%error, "could not remove the files of versions without instances");
                 }
                 shared.planner.sweep();
-                keep_packages(&packages, &needed, is_due)
+                if let Err(error) = crate::disk_reserve::fill(shared.directories.root()) {
+                    tracing::debug!(%error, "could not set disk space aside for one-off commands");
+                }
+                keep_packages(&packages, &needed, &orphans, is_due)
             });
             let outcome = done
                 .await
@@ -96,8 +100,13 @@ fn deleted_directories(assignment: &Assignment) -> Vec<(ApplicationId, String)> 
 
 /// Evicts packages, then flushes the disk if that `is_due`, even if a package could not be removed. True if everything
 /// is on disk.
-fn keep_packages(packages: &Packages, needed: &BTreeSet<Digest>, is_due: bool) -> io::Result<bool> {
-    if let Err(error) = packages.evict(needed) {
+fn keep_packages(
+    packages: &Packages,
+    needed: &BTreeSet<Digest>,
+    orphans: &[Digest],
+    is_due: bool,
+) -> io::Result<bool> {
+    if let Err(error) = packages.evict(needed, orphans) {
         tracing::warn!(%error, "could not remove unused packages");
     }
     if is_due { packages.sync() } else { Ok(true) }
@@ -126,9 +135,9 @@ mod tests {
         let packages = packages(&directories, "boot");
         // Without this directory, eviction fails.
         assert!(!directories.partial_packages().exists());
-        assert!(packages.evict(&BTreeSet::new()).is_err());
+        assert!(packages.evict(&BTreeSet::new(), &[]).is_err());
 
-        assert!(keep_packages(&packages, &BTreeSet::new(), true).unwrap());
+        assert!(keep_packages(&packages, &BTreeSet::new(), &[], true).unwrap());
 
         assert!(PackageMetadata::read(&directory).unwrap().is_synced);
     }

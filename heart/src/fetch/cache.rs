@@ -9,12 +9,14 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
+use common::assignment::Assignment;
 use common::digest::Digest;
 use host::remove_if_present;
 use package::Summary;
 use serde::{Deserialize, Serialize};
 
 use super::Packages;
+use crate::disk_usage::disk_fill;
 
 /// How many unused packages to keep for a rollback or the next instance.
 const KEPT_UNUSED: usize = 16;
@@ -66,18 +68,44 @@ struct UnusedPackage {
 }
 
 impl Packages {
-    /// Removes packages that are not in `needed`, except the most recently used ones.
+    /// Records the application of each package in an assignment. Returns the packages of deleted applications.
+    pub(crate) fn note_owners(&self, assignment: &Assignment) -> Vec<Digest> {
+        let mut owners = self.owners.lock().unwrap_or_else(PoisonError::into_inner);
+        let instances = assignment
+            .instances
+            .iter()
+            .map(|one| (&one.package, &one.subject));
+        let builds = assignment
+            .builds
+            .iter()
+            .map(|one| (&one.source, &one.subject));
+        let used = instances.chain(builds);
+        owners.extend(
+            used.map(|(package, subject)| (package.digest.clone(), subject.application_id)),
+        );
+        let deleted = owners
+            .iter()
+            .filter(|(_, owner)| assignment.deleted_applications.contains(owner));
+        deleted.map(|(digest, _)| digest.clone()).collect()
+    }
+
+    /// Removes packages that are not in `needed`, except the most recently used ones. These are removed too if they are
+    /// among the `orphans` of deleted applications, or if the disk is crowded.
     ///
     /// Blocks.
-    pub(crate) fn evict(&self, needed: &BTreeSet<Digest>) -> io::Result<()> {
+    pub(crate) fn evict(&self, needed: &BTreeSet<Digest>, orphans: &[Digest]) -> io::Result<()> {
         needed.clone_into(&mut self.needed.lock().unwrap_or_else(PoisonError::into_inner));
         let mut unused = self.unused(needed)?;
         unused.sort_by_key(|package| std::cmp::Reverse(package.used));
+        let is_crowded = disk_fill(&self.directories.packages()).excess() > 0;
         let mut bytes = 0;
         for (index, package) in unused.iter().enumerate() {
             bytes += package.bytes;
-            if index >= KEPT_UNUSED || bytes > KEPT_UNUSED_BYTES {
+            let is_surplus = index >= KEPT_UNUSED || bytes > KEPT_UNUSED_BYTES;
+            if is_surplus || is_crowded || orphans.contains(&package.digest) {
                 self.remove(&package.digest)?;
+                let mut owners = self.owners.lock().unwrap_or_else(PoisonError::into_inner);
+                owners.remove(&package.digest);
             }
         }
         Ok(())

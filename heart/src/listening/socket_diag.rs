@@ -32,6 +32,13 @@ const HEADER_BYTES: usize = 16;
 const REQUEST_BYTES: usize = HEADER_BYTES + 56;
 /// The offset of `id.idiag_src` in `struct inet_diag_msg`.
 const ADDRESS_AT: usize = 8;
+/// The offset of `id.idiag_sport` in `struct inet_diag_msg`.
+const PORT_AT: usize = 4;
+/// The offsets of `idiag_rqueue` and `idiag_wqueue`: for a socket in LISTEN, the waiting connections and their limit.
+const QUEUE_AT: usize = 56;
+const BACKLOG_AT: usize = 60;
+/// The port in a request for the sockets of all ports.
+const ANY_PORT: u16 = 0;
 /// The offset of `idiag_inode` in `struct inet_diag_msg`.
 const INODE_AT: usize = 68;
 /// The length of `struct inet_diag_msg`; attributes follow it.
@@ -45,8 +52,25 @@ const ANSWER_BYTES: usize = 32 * 1024;
 /// The most responses to one request; a port has only a few sockets.
 const ANSWERS_MAX: usize = 1_024;
 
+/// Reads one `struct inet_diag_msg`.
+type Reader<T> = fn(&[u8]) -> Option<T>;
+
 /// The sockets in LISTEN on `port`, for IPv4 and IPv6.
 pub(super) fn listening_sockets(port: u16) -> io::Result<Vec<Socket>> {
+    list(port, read_socket)
+}
+
+/// The ports that drop new connections, because too many are waiting to be accepted.
+pub(crate) fn ports_with_full_queues() -> io::Result<Vec<u16>> {
+    list(ANY_PORT, |payload| {
+        let is_full = u32_at(payload, QUEUE_AT)? > u32_at(payload, BACKLOG_AT)?;
+        let port = u16::from_be_bytes(*payload.get(PORT_AT..)?.first_chunk()?);
+        is_full.then_some(port)
+    })
+}
+
+/// What `read` finds in the kernel's description of each socket.
+fn list<T>(port: u16, read: Reader<T>) -> io::Result<Vec<T>> {
     let socket = socket_with(
         AddressFamily::NETLINK,
         SocketType::DGRAM,
@@ -55,22 +79,17 @@ pub(super) fn listening_sockets(port: u16) -> io::Result<Vec<Socket>> {
     )?;
     let mut found = Vec::new();
     for family in [AddressFamily::INET, AddressFamily::INET6] {
-        ask(&socket, family, port, &mut found)?;
+        send(&socket, &request(family, port), SendFlags::empty())?;
+        receive(&socket, read, &mut found)?;
     }
     Ok(found)
 }
 
-fn ask(
-    socket: &OwnedFd,
-    family: AddressFamily,
-    port: u16,
-    found: &mut Vec<Socket>,
-) -> io::Result<()> {
-    send(socket, &request(family, port), SendFlags::empty())?;
+fn receive<T>(socket: &OwnedFd, read: Reader<T>, found: &mut Vec<T>) -> io::Result<()> {
     let mut buffer = vec![0; ANSWER_BYTES];
     for _ in 0..ANSWERS_MAX {
         let (count, _) = recv(socket, buffer.as_mut_slice(), RecvFlags::empty())?;
-        if read_answer(&buffer[..count], found)? {
+        if read_answer(&buffer[..count], read, found)? {
             return Ok(());
         }
     }
@@ -93,7 +112,7 @@ fn request(family: AddressFamily, port: u16) -> [u8; REQUEST_BYTES] {
 }
 
 /// Reads the sockets in a response. Returns true if it was the last one.
-fn read_answer(mut bytes: &[u8], found: &mut Vec<Socket>) -> io::Result<bool> {
+fn read_answer<T>(mut bytes: &[u8], read: Reader<T>, found: &mut Vec<T>) -> io::Result<bool> {
     while let Some(header) = bytes.first_chunk::<HEADER_BYTES>() {
         let length = u32::from_ne_bytes([header[0], header[1], header[2], header[3]]);
         let kind = u16::from_ne_bytes([header[4], header[5]]);
@@ -104,7 +123,7 @@ fn read_answer(mut bytes: &[u8], found: &mut Vec<Socket>) -> io::Result<bool> {
         match kind {
             DONE => return Ok(true),
             ERROR => return Err(refusal(payload)),
-            _ => found.extend(read_socket(payload)),
+            _ => found.extend(read(payload)),
         }
         // Messages are aligned to four bytes.
         bytes = bytes.get(length.next_multiple_of(4)..).unwrap_or_default();
@@ -221,10 +240,29 @@ mod tests {
     }
 
     #[test]
+    fn a_queue_is_full_when_the_kernel_drops_the_next_connection() {
+        let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None);
+        let socket = socket.unwrap();
+        let any = std::net::SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        socket.bind(&any.into()).unwrap();
+        socket.listen(1).unwrap();
+        let listener = TcpListener::from(socket);
+        let address = listener.local_addr().unwrap();
+        let is_full = || ports_with_full_queues().unwrap().contains(&address.port());
+
+        let _first = std::net::TcpStream::connect(address).unwrap();
+        assert!(!is_full());
+        let _second = std::net::TcpStream::connect(address).unwrap();
+        assert!(is_full());
+        let _accepted = listener.accept().unwrap();
+        assert!(!is_full());
+    }
+
+    #[test]
     fn a_cut_answer_is_an_error() {
         let mut bytes = [0; HEADER_BYTES];
         bytes[0] = 200;
-        assert!(read_answer(&bytes, &mut Vec::new()).is_err());
-        assert!(!read_answer(&[], &mut Vec::new()).unwrap());
+        assert!(read_answer(&bytes, read_socket, &mut Vec::new()).is_err());
+        assert!(!read_answer(&[], read_socket, &mut Vec::new()).unwrap());
     }
 }

@@ -27,6 +27,9 @@ pub(crate) const APPLICATION: &str = "web";
 /// Its instances: more than machines, so that each has some.
 pub(crate) const INSTANCES: usize = 6;
 
+/// How long a fault lasts after it was reported, until the administrator has fixed it.
+pub(crate) const FAULT: Duration = Duration::from_secs(10);
+
 /// A cluster with an application, its users, and somebody who changes something all the time.
 #[derive(Debug)]
 pub(crate) struct Admin {
@@ -102,6 +105,7 @@ impl Admin {
         for machine in machines {
             self.cluster.network.plug(machine)?;
             self.cluster.set_clock(machine, 0)?;
+            self.cluster.slow_down_flushes(machine, 0)?;
             let ballast = format!("{}/ballast", self.cluster.data(machine).display());
             self.on(machine, "rm", &["-f", &ballast]).await?;
             if self.cluster.all_agents_run_of(&[machine]).is_err() {

@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter};
 use anyhow::{Context as _, Result};
 
 use crate::admin::Admin;
-use crate::{machines, network, pacemakers, storage};
+use crate::{instances, machines, network, pacemakers, storage};
 
 /// Something that happens to a cluster, with what its admin does about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +34,20 @@ pub(crate) enum Event {
     Clock,
     /// Machines get new addresses.
     Move,
+    /// A firewall closes the leader's API port.
+    Firewall,
+    /// The leader loses the address that it advertises.
+    LeaderMove,
+    /// A machine's cable loses a fifth of its packets.
+    BadCable,
+    /// A follower's disk takes two seconds per write.
+    SlowDisk,
+    /// An application is too slow for its load.
+    SlowApplication,
+    /// All instances end up on one machine, which is lost next.
+    Crowding,
+    /// Instances are spread evenly after a machine was drained.
+    Rebalance,
     /// Two of three pacemakers are lost for good.
     LoseMajority,
     /// Everything is lost but the backup.
@@ -42,7 +56,7 @@ pub(crate) enum Event {
 
 impl Event {
     /// The whole year.
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 21] = [
         Self::Join,
         Self::Crash,
         Self::LeaderPower,
@@ -55,6 +69,13 @@ impl Event {
         Self::LeaderDisk,
         Self::Clock,
         Self::Move,
+        Self::Firewall,
+        Self::LeaderMove,
+        Self::BadCable,
+        Self::SlowDisk,
+        Self::SlowApplication,
+        Self::Crowding,
+        Self::Rebalance,
         Self::LoseMajority,
         Self::Restore,
     ];
@@ -89,6 +110,13 @@ impl Event {
             Self::LeaderDisk => "leader-disk",
             Self::Clock => "clock",
             Self::Move => "move",
+            Self::Firewall => "firewall",
+            Self::LeaderMove => "leader-move",
+            Self::BadCable => "bad-cable",
+            Self::SlowDisk => "slow-disk",
+            Self::SlowApplication => "slow-application",
+            Self::Crowding => "crowding",
+            Self::Rebalance => "rebalance",
             Self::LoseMajority => "lose-majority",
             Self::Restore => "restore",
         }
@@ -111,6 +139,13 @@ impl Event {
                 "the leader's clock is an hour ahead for ten seconds; then a machine joins"
             }
             Self::Move => "a pacemaker and a machine with applications get new addresses",
+            Self::Firewall => "a firewall closes the leader's API port",
+            Self::LeaderMove => "the leader loses the address that it advertises",
+            Self::BadCable => "a machine's cable loses a fifth of its packets",
+            Self::SlowDisk => "a follower's disk takes two seconds per write",
+            Self::SlowApplication => "an application is too slow for its load",
+            Self::Crowding => "all instances end up on one machine, which is lost next",
+            Self::Rebalance => "instances are spread evenly after a machine was drained",
             Self::LoseMajority => "two of three pacemakers are lost for good",
             Self::Restore => "all machines are lost, and the backup is restored",
         }
@@ -136,6 +171,13 @@ impl Event {
             Self::LeaderDisk => storage::leader_disk(admin).await,
             Self::Clock => pacemakers::clock(admin).await,
             Self::Move => network::new_addresses(admin).await,
+            Self::Firewall => network::firewall(admin).await,
+            Self::LeaderMove => network::leader_address(admin).await,
+            Self::BadCable => network::bad_cable(admin).await,
+            Self::SlowDisk => storage::slow_disk(admin).await,
+            Self::SlowApplication => instances::slow_application(admin).await,
+            Self::Crowding => instances::crowding(admin).await,
+            Self::Rebalance => instances::rebalance(admin).await,
             Self::LoseMajority => pacemakers::lose_majority(admin).await,
             Self::Restore => pacemakers::restore(admin).await,
         }

@@ -13,6 +13,7 @@ mod admin;
 mod changes;
 mod event;
 mod figures;
+mod instances;
 mod machines;
 mod network;
 mod pacemakers;

@@ -1,9 +1,9 @@
-//! Disks that are full to the last byte, with everything of a machine on them.
+//! Disks that are slow, or full to the last byte, with everything of a machine on them.
 
 use anyhow::{Context as _, Result, ensure};
-use integration::TestApp;
+use integration::{TestApp, lasts};
 
-use crate::admin::Admin;
+use crate::admin::{Admin, FAULT};
 
 /// A pacemaker that follows has no room.
 pub(crate) async fn follower_disk(admin: &mut Admin) -> Result<()> {
@@ -16,6 +16,20 @@ pub(crate) async fn follower_disk(admin: &mut Admin) -> Result<()> {
 pub(crate) async fn leader_disk(admin: &mut Admin) -> Result<()> {
     let leader = admin.cluster.leader().await?;
     full(admin, leader).await
+}
+
+/// A pacemaker that follows takes two seconds for each flush.
+pub(crate) async fn slow_disk(admin: &mut Admin) -> Result<()> {
+    let leader = admin.cluster.leader().await?;
+    let follower = admin.cluster.pacemakers_but(&[leader])[0];
+    admin.cluster.slow_down_flushes(follower, 2)?;
+    admin
+        .cluster
+        .reports(leader, &["The disk of", "for a write"])
+        .await?;
+    lasts(FAULT).await;
+    admin.cluster.slow_down_flushes(follower, 0)?;
+    admin.all_is_well().await
 }
 
 /// Work goes on while one machine of several has a full disk, and room is all that it needs.

@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::Signal;
 
 use super::NamespaceCluster;
+use super::preloaded::Fault;
 use crate::patience::eventually;
 
 impl NamespaceCluster {
@@ -157,7 +158,16 @@ impl NamespaceCluster {
     /// # Errors
     /// If there is no such machine.
     pub fn set_clock(&mut self, machine: u8, seconds_ahead: i64) -> Result<()> {
-        self.machine_mut(machine)?.set_clock(seconds_ahead)
+        self.machine_mut(machine)?
+            .set_fault(Fault::Clock, seconds_ahead)
+    }
+
+    /// Delays each `fsync` of a machine that was started [with a clock](Self::start_with_clocks).
+    ///
+    /// # Errors
+    /// If there is no such machine.
+    pub fn slow_down_flushes(&mut self, machine: u8, seconds: i64) -> Result<()> {
+        self.machine_mut(machine)?.set_fault(Fault::Flush, seconds)
     }
 
     /// Fails if an agent has exited unexpectedly.

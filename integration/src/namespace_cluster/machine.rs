@@ -14,7 +14,7 @@ use crate::network::{Disk, Network};
 use crate::pm::pm_program;
 use crate::receiver::shared_directory;
 
-use super::wrong_clock::WrongClock;
+use super::preloaded::{Fault, Preloaded};
 
 /// Restarts the agent as `packaging/paasmaker.service` does. When stopped, it stops only the agent.
 const SERVICE: &str = r#"trap 'kill "$agent" 2>/dev/null; wait "$agent"; exit' TERM
@@ -40,8 +40,8 @@ pub(super) struct Machine {
     boots: u32,
     /// A disk for the pacemaker's directory or for all data, if the test needs one.
     disk: Option<Disk>,
-    /// The clock, if the test sets it.
-    clock: Option<WrongClock>,
+    /// The library that fakes faults, if the test needs one.
+    preloaded: Option<Preloaded>,
     /// The machine's own `pm`, if it has one; its agent is then a service.
     program: Option<PathBuf>,
 }
@@ -98,7 +98,7 @@ impl Machine {
             agent: None,
             boots: 0,
             disk: None,
-            clock: None,
+            preloaded: None,
             program: None,
         };
         machine.write_boot_id()?;
@@ -168,11 +168,15 @@ impl Machine {
             .args(["--name", &self.name()])
             // Use a variable, because the program of the first release would reject the flag.
             .env("PM_ROUTER_HTTPS_PORT", super::HTTPS_PORT.to_string());
+        if !self.roles.contains("router") {
+            // No URL may have this port: URLs have those of the routers.
+            command.env("PM_ROUTER_PORT", "1");
+        }
         if self.is_told_address {
             command.args(["--advertise", &advertise.to_string()]);
         }
-        if let Some(clock) = &self.clock {
-            clock.show_to(&mut command);
+        if let Some(library) = &self.preloaded {
+            library.show_to(&mut command);
         }
         if let Some(token) = token {
             command.args(["--join", token]);
@@ -252,7 +256,7 @@ impl Machine {
         let data = self.data();
         std::fs::create_dir_all(&data).context("making a data directory")?;
         self.disk = Some(Disk::replace(&data, mebibytes)?);
-        self.set_clock(0)?;
+        self.set_fault(Fault::Clock, 0)?;
         self.install(&pm_program()?)
     }
 
@@ -266,12 +270,12 @@ impl Machine {
     }
 
     /// Sets the clock that the agent sees, at its next start at the latest.
-    pub(super) fn set_clock(&mut self, seconds_ahead: i64) -> Result<()> {
-        let clock = match &self.clock {
-            Some(clock) => clock,
-            None => self.clock.insert(WrongClock::make(&self.directory)?),
+    pub(super) fn set_fault(&mut self, fault: Fault, seconds: i64) -> Result<()> {
+        let library = match &self.preloaded {
+            Some(library) => library,
+            None => self.preloaded.insert(Preloaded::make(&self.directory)?),
         };
-        clock.set(seconds_ahead)
+        library.set(fault, seconds)
     }
 
     /// The machine's disk.

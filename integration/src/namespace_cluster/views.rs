@@ -1,5 +1,6 @@
 //! Queries the cluster: the leader, the voters, and where instances are running.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -11,7 +12,8 @@ use common::time::Span;
 
 use super::NamespaceCluster;
 use crate::application::TestApp;
-use crate::patience::eventually;
+use crate::http::HttpResponse;
+use crate::patience::{eventually, lasts};
 use crate::views::{application, instances};
 
 /// Nodes that reported within two report intervals are considered alive.
@@ -173,6 +175,77 @@ impl NamespaceCluster {
         })
         .await
         .with_context(|| format!("{:?} processes are alive", self.servers_alive(&machines)))
+    }
+
+    /// Waits until a machine's pacemaker reports a problem that contains all these words, and returns it.
+    ///
+    /// # Errors
+    /// If that takes too long; the error has the problems that it does report.
+    pub async fn reports(&self, machine: u8, words: &[&str]) -> Result<String> {
+        let client = self.client_of(machine)?;
+        let wanted = format!("the status says {words:?}");
+        let found = eventually(&wanted, || async {
+            let mut problems = client.cluster_status().await.ok()?.problems.into_iter();
+            problems.find(|problem| words.iter().all(|word| problem.contains(word)))
+        });
+        match found.await {
+            Ok(problem) => Ok(problem),
+            Err(error) => Err(error.context(client.cluster_status().await?.problems.join("\n"))),
+        }
+    }
+
+    /// Waits until `pm cluster status` has no problem to report.
+    ///
+    /// # Errors
+    /// If that takes too long; the error has the problems.
+    pub async fn all_is_well(&self) -> Result<()> {
+        let client = self.client()?;
+        let well = eventually("all is well", || async {
+            client
+                .cluster_status()
+                .await
+                .ok()?
+                .problems
+                .is_empty()
+                .then_some(())
+        });
+        match well.await {
+            Ok(()) => Ok(()),
+            Err(error) => Err(error.context(client.cluster_status().await?.problems.join("\n"))),
+        }
+    }
+
+    /// Sends four requests per second for `/slow` through a machine's router, and returns the responses.
+    ///
+    /// # Errors
+    /// If the router does not respond.
+    pub async fn overload(
+        &self,
+        machine: u8,
+        name: &str,
+        seconds: u32,
+    ) -> Result<Vec<HttpResponse>> {
+        let requests = (0..seconds * 4).map(|number| async move {
+            lasts(Duration::from_millis(250) * number).await;
+            self.get(machine, name, "/slow").await
+        });
+        futures_util::future::try_join_all(requests).await
+    }
+
+    /// Waits until the instances of an application are running on exactly this many machines.
+    ///
+    /// # Errors
+    /// If that takes too long.
+    pub async fn runs_on(&self, name: &str, machines: usize) -> Result<()> {
+        eventually(&format!("`{name}` runs on {machines} machines"), || async {
+            let instances = self.instances(name).await.ok()?;
+            let is_steady = instances
+                .iter()
+                .all(|one| one.state == InstanceState::Running && !one.is_moving);
+            let nodes: BTreeSet<NodeId> = instances.iter().map(|one| one.node).collect();
+            (is_steady && nodes.len() == machines).then_some(())
+        })
+        .await
     }
 
     /// Waits until a pacemaker has applied everything that is committed now.

@@ -27,6 +27,7 @@ mod deletion;
 #[cfg(test)]
 mod deploy;
 #[cfg(test)]
+mod disk_space;
 mod failures;
 #[cfg(test)]
 mod full_disk;

@@ -57,7 +57,6 @@ mod tests {
             node: NodeId(1),
             roles: [role].into(),
             expires,
-            is_expired: false,
         }
     }
 

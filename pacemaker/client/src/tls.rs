@@ -78,15 +78,13 @@ pub struct PeerIdentity {
     pub roles: BTreeSet<Role>,
     /// When the certificate expires.
     pub expires: Timestamp,
-    /// True if it had expired at the handshake; see [`PeerIdentity::is_expired_at`].
-    pub is_expired: bool,
 }
 
 impl PeerIdentity {
-    /// True if the certificate has expired at `now`, because connections may outlive it.
+    /// True if the certificate has expired at `now`, because connections may outlive it, or a wrong clock.
     #[must_use]
     pub fn is_expired_at(&self, now: Timestamp) -> bool {
-        self.is_expired || self.expires <= now
+        self.expires <= now
     }
 
     /// True if the certificate allows its node to be a pacemaker at `now`. The handshake has checked the cluster.
@@ -299,7 +297,6 @@ pub fn peer_identity(connection: &ServerConnection) -> Option<PeerIdentity> {
         node: read.subject.node,
         roles: read.subject.roles,
         expires: read.expires,
-        is_expired: read.expires <= wall_clock(),
     })
 }
 

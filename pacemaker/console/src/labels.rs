@@ -69,9 +69,12 @@ pub(crate) fn standing(view: &ApplicationView) -> (Tone, String) {
     };
     let (running, wanted) = count(current);
     let instances = current.instance_types.iter().flat_map(|one| &one.instances);
-    let is_odd = instances
-        .into_iter()
-        .any(|one| one.unready.is_some() || !one.unreachable_from.is_empty() || one.restarts > 1);
+    let is_odd = instances.into_iter().any(|one| {
+        one.unready.is_some()
+            || one.is_overloaded
+            || !one.unreachable_from.is_empty()
+            || one.restarts > 1
+    });
     if view
         .services
         .iter()

@@ -47,6 +47,9 @@ impl Action {
         let Self::Observe { seen, .. } = self else {
             return None;
         };
+        if seen.is_overloaded {
+            return Some(Feature::third("recognizing overloaded instances"));
+        }
         let is_new = seen.unreachable.is_some() || seen.unready.is_some();
         is_new.then_some(Feature::second("the readiness of instances"))
     }

@@ -46,6 +46,7 @@ commands! {
     applications::domains { AddDomain, RemoveDomain }
     applications::keep { KeepPaths }
     applications::lost { StartEmpty }
+    applications::old_packages { DropVersions }
     applications::packages { CommitPackage, ForgetPackages }
     applications::repository { ConnectRepository, WantFetch, NoteFetch }
     applications::restart { Restart }
@@ -61,6 +62,7 @@ commands! {
     crons::decide { DecideCrons }
     crons::people { StartCronRun, SuspendCron, ResumeCron }
     crons::reports { ReportCronRuns, AbandonCronRuns }
+    instances::moving { MoveInstance }
     jobs::abort { AbortJob }
     jobs::run { StartRun }
     nodes::describe { DescribeNode, RegisterNode }
@@ -68,6 +70,7 @@ commands! {
     nodes::join { CreateJoinToken, JoinNode }
     nodes::membership { NoteMemberRemoved }
     nodes::readmit { ReadmitNode }
+    nodes::router_ports { NoteRouterPorts }
     nodes::shutdown { DrainForShutdown }
     people::persons { InvitePerson, RemovePerson, SetRole, SetProvider }
     people::sessions { LogIn, LogOut }

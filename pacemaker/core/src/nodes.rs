@@ -7,6 +7,7 @@ pub(crate) mod join;
 pub mod membership;
 mod offers;
 pub(crate) mod readmit;
+pub(crate) mod router_ports;
 pub(crate) mod shutdown;
 mod silence;
 mod stored_data;

@@ -55,8 +55,8 @@ struct NodeBefore {
 struct InstanceBefore {
     assigned: Option<(NodeId, InstanceGoal)>,
     application: ApplicationId,
-    /// Its state, its port, and whether it is ready.
-    backend: Option<(InstanceState, Option<u16>, bool)>,
+    /// Its state, its port, whether it is ready, and whether it is overloaded.
+    backend: Option<(InstanceState, Option<u16>, bool, bool)>,
     starting: Option<NodeId>,
 }
 
@@ -69,6 +69,7 @@ impl InstanceBefore {
                 instance.seen.state,
                 instance.seen.port,
                 instance.seen.unready.is_none(),
+                instance.seen.is_overloaded,
             )),
             starting: instance.is_starting().then_some(instance.node),
         }

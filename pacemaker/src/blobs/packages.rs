@@ -5,12 +5,15 @@
 //!
 //! needless for a while ──leader──► ForgetPackages ──the log──► unnamed for a while ──each──► removed
 //! ```
-//! The leader proposes to delete packages that it has itself seen unused for [`PACKAGE_GRACE`]. The log checks again,
-//! so a deployment that came first wins. An upload in progress keeps its file.
+//! The leader proposes to delete packages that it has itself seen unused: for [`PACKAGE_GRACE`] if they were never
+//! used, and otherwise for [`USED_GRACE`]. The log checks again, so a deployment that came first wins. An upload in
+//! progress keeps its file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use common::assignment::PackageReference;
@@ -22,6 +25,7 @@ use pacemaker_core::command::{Command, ForgetPackages};
 use pacemaker_core::limits::PACKAGE_GRACE;
 use tokio::time::Instant;
 
+use super::disk::blocking;
 use super::fetch::Fetches;
 use super::push::Pushes;
 use super::whole::{ReferencedFile, Store, StoredFiles};
@@ -30,6 +34,11 @@ use crate::peers::{Pacemakers, REPLICA_PACKAGES};
 use crate::raft::Proposer;
 use crate::replica::Replica;
 
+/// The time between two searches for unused packages. Deleting one takes three of them.
+pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a package that was used stays after its last user has gone. A
+/// deployment that has just looked it up arrives within this time.
+const USED_GRACE: Duration = Duration::from_secs(9);
 /// Packages that one log entry removes.
 const FORGET_AT_ONCE: usize = 1_000;
 
@@ -101,8 +110,22 @@ impl UnusedPackages {
             return;
         }
         let time = replica.now();
-        let needless = replica.read(|state| state.needless_packages(time));
-        let digests = self.ripe(needless, Instant::now());
+        let needless = replica.read(|state| {
+            let was_used =
+                |digest: &Digest| state.packages().get(digest).is_some_and(|one| one.was_used);
+            let grace = |digest: &Digest| {
+                if was_used(digest) {
+                    USED_GRACE
+                } else {
+                    PACKAGE_GRACE.duration()
+                }
+            };
+            let needless = state.needless_packages(time).into_iter();
+            needless
+                .map(|digest| (digest.clone(), grace(&digest)))
+                .collect()
+        });
+        let digests = self.ripe(&needless, Instant::now());
         if digests.is_empty() {
             return;
         }
@@ -117,18 +140,53 @@ impl UnusedPackages {
         }
     }
 
-    /// Records the packages that are unused now, and returns some that have been unused for long enough.
-    fn ripe(&mut self, needless: BTreeSet<Digest>, now: Instant) -> BTreeSet<Digest> {
-        self.0.retain(|digest, _| needless.contains(digest));
-        for digest in needless {
-            self.0.entry(digest).or_insert(now);
+    /// Records the packages that are unused now, each with its grace, and returns some whose grace has passed.
+    fn ripe(&mut self, needless: &BTreeMap<Digest, Duration>, now: Instant) -> BTreeSet<Digest> {
+        self.0.retain(|digest, _| needless.contains_key(digest));
+        let ripe = needless.iter().filter(|(digest, grace)| {
+            let since = self.0.entry((*digest).clone()).or_insert(now);
+            now.duration_since(*since) >= **grace
+        });
+        let ripe: Vec<_> = ripe.map(|(digest, _)| digest.clone()).collect();
+        ripe.into_iter().take(FORGET_AT_ONCE).collect()
+    }
+}
+
+/// The packages that this process has seen in the state at its last search.
+///
+/// Only the log removes a package from the state, so its file can go at once. Other files that the state does not name
+/// wait for an hour: they may belong to an upload, or the state may be a wrong backup.
+#[derive(Debug, Default)]
+pub(super) struct SeenPackages(BTreeSet<Digest>);
+
+impl SeenPackages {
+    /// Deletes the files of packages that the state has forgotten.
+    pub(super) async fn delete_forgotten(&mut self, store: &Store, replica: &Arc<Replica>) {
+        let forgotten: BTreeSet<Digest> = replica.read(|state| {
+            let named = state.packages();
+            let new: Vec<Digest> = named
+                .keys()
+                .filter(|one| !self.0.contains(*one))
+                .cloned()
+                .collect();
+            self.0.extend(new);
+            self.0
+                .iter()
+                .filter(|one| !named.contains_key(*one))
+                .cloned()
+                .collect()
+        });
+        for digest in forgotten {
+            self.0.remove(&digest);
+            let (store, replica, file) = (store.clone(), Arc::clone(replica), digest.clone());
+            let is_named = move |digest: &Digest| replica.read(|state| state.has_package(digest));
+            // A file that was requested since the last search may belong to a new upload, so it waits for the hour.
+            if let Err(error) =
+                blocking(move || store.remove_if_needless(&file, is_named, SWEEP_INTERVAL)).await
+            {
+                tracing::warn!(%digest, %error, "could not delete a package that is not needed");
+            }
         }
-        self.0
-            .iter()
-            .filter(|(_, since)| now.duration_since(**since) >= PACKAGE_GRACE.duration())
-            .map(|(digest, _)| digest.clone())
-            .take(FORGET_AT_ONCE)
-            .collect()
     }
 }
 
@@ -145,9 +203,16 @@ mod tests {
         let begin = Instant::now();
         let at = |half_graces: u32| begin + PACKAGE_GRACE.duration() / 2 * half_graces;
 
-        assert!(seen.ripe(both.clone(), at(0)).is_empty());
-        assert!(seen.ripe(only.clone(), at(1)).is_empty());
-        assert_eq!(seen.ripe(both.clone(), at(2)), only);
-        assert_eq!(seen.ripe(both.clone(), at(4)), both);
+        let mut ripe = |needless: &BTreeSet<Digest>, now| {
+            let graces = needless
+                .iter()
+                .map(|one| (one.clone(), PACKAGE_GRACE.duration()));
+            seen.ripe(&graces.collect(), now)
+        };
+
+        assert!(ripe(&both, at(0)).is_empty());
+        assert!(ripe(&only, at(1)).is_empty());
+        assert_eq!(ripe(&both, at(2)), only);
+        assert_eq!(ripe(&both, at(4)), both);
     }
 }

@@ -329,26 +329,9 @@ impl Store {
     /// Deletes files that the state does not name and that were not requested lately, and abandoned uploads. Blocks.
     pub(super) fn collect(&self, is_named: impl Fn(&Digest) -> bool) -> io::Result<()> {
         for digest in self.held() {
-            let path = self.whole(&digest);
-            let removed = self.unless_busy(&digest, || {
-                let is_needless = !is_named(&digest)
-                    && disk::present(fs::metadata(&path))?
-                        .map(|metadata| metadata.modified())
-                        .transpose()?
-                        .is_some_and(|modified| disk::is_older_than(modified, GRACE));
-                if is_needless {
-                    self.take_away(&digest)
-                } else {
-                    Ok(None)
-                }
-            });
-            let name = self.kind().name;
-            match removed {
-                Ok(None) => {}
-                Ok(Some(_)) => tracing::info!(%digest, "deleted a {name} that is not needed"),
-                Err(error) => {
-                    tracing::warn!(%digest, %error, "could not delete a {name} that is not needed");
-                }
+            if let Err(error) = self.remove_if_needless(&digest, &is_named, GRACE) {
+                let name = self.kind().name;
+                tracing::warn!(%digest, %error, "could not delete a {name} that is not needed");
             }
         }
         for file in disk::list(&self.inner.directory.join(PARTIAL))? {
@@ -365,6 +348,32 @@ impl Store {
                     disk::clear(&file.path);
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Deletes a file if the state does not name it, and it was not requested within `grace`. Blocks.
+    pub(super) fn remove_if_needless(
+        &self,
+        digest: &Digest,
+        is_named: impl Fn(&Digest) -> bool,
+        grace: Duration,
+    ) -> io::Result<()> {
+        let path = self.whole(digest);
+        let removed = self.unless_busy(digest, || {
+            let is_needless = !is_named(digest)
+                && disk::present(fs::metadata(&path))?
+                    .map(|metadata| metadata.modified())
+                    .transpose()?
+                    .is_some_and(|modified| disk::is_older_than(modified, grace));
+            if is_needless {
+                self.take_away(digest)
+            } else {
+                Ok(None)
+            }
+        })?;
+        if removed.is_some() {
+            tracing::info!(%digest, "deleted a {} that is not needed", self.kind().name);
         }
         Ok(())
     }

@@ -135,10 +135,15 @@ impl Gate {
                 "This pacemaker was removed from the cluster; use another one.",
             ));
         }
+        self.api.check_reached()?;
         if !self.api.is_ready() {
             return Err(Failure::unavailable(
                 "not_ready",
-                "This pacemaker has just started and is catching up with its log.",
+                if self.api.proposer.is_led() {
+                    "This pacemaker has just started and is catching up with its log."
+                } else {
+                    "This pacemaker has just started and is waiting for a leader. If that lasts, most pacemakers are down or unreachable, or have slow disks or wrong clocks: see pm.log."
+                },
             ));
         }
         let caller = match (identity, &asked.token) {

@@ -34,6 +34,7 @@ async fn ready(State(api): State<Arc<Api>>) -> ApiResult<&'static str> {
             "This pacemaker was removed from the cluster.",
         ));
     }
+    api.check_reached()?;
     if !api.is_ready() {
         return Err(Failure::unavailable(
             "not_ready",
@@ -83,6 +84,8 @@ async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
     status.problems.extend(unreachable);
     let of_programs = |state: &pacemaker_core::State| state.problems_of_programs(&sightings);
     status.problems.extend(api.replica.read(of_programs));
+    let of_instances = |state: &pacemaker_core::State| state.problems_of_instances(&sightings);
+    status.problems.extend(api.replica.read(of_instances));
     Ok(status)
 }
 

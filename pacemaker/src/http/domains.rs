@@ -90,7 +90,10 @@ async fn check(
     });
     let found = look(name, port, &cluster).await;
     let mut missing = found.missing(name, port, &routers);
-    let listens = api.routers.http;
+    let listens = api
+        .replica
+        .read(|state| state.router_ports(api.routers))
+        .http;
     if missing.is_some() && listens != port {
         let at_router = look(name, listens, &cluster).await;
         if matches!(at_router.leads, Resolution::Here(_)) {

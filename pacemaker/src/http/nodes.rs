@@ -154,15 +154,14 @@ async fn instance_log(
     })?;
     let path = instances::HEART_LOG.path_to(&instance);
     let base = node.description.api.trim_end_matches('/');
-    let url = format!("{base}{path}?{}", query.unwrap_or_default());
-    let client = api
+    let request = api
         .nodes
-        .to(node.id)
-        .map_err(|error| Failure::internal("making a client for a node", &error))?;
-    let mut request = client.get(url).timeout(HEART_PATIENCE);
-    if !api.nodes.is_tls() {
-        request = request.bearer_auth(&api.node_token);
-    }
+        .get(&node, &format!("{path}?{}", query.unwrap_or_default()));
+    let request = request
+        .map_err(|reason| {
+            Failure::internal("making a client for a node", &std::io::Error::other(reason))
+        })?
+        .timeout(HEART_PATIENCE);
     let answer = request
         .send()
         .await

@@ -322,7 +322,10 @@ async fn renew(api: &Api, digest: &Digest, size: u64) -> ApiResult<()> {
     let now = api.replica.now();
     let is_old = api.replica.read(|state| {
         let record = state.packages().get(digest);
-        record.is_some_and(|record| now.since(record.committed).0 > PACKAGE_GRACE.0 / 2)
+        record.is_some_and(|record| {
+            let is_released = record.was_used && !state.is_referenced(digest);
+            is_released || now.since(record.committed).0 > PACKAGE_GRACE.0 / 2
+        })
     });
     if is_old {
         let package = PackageReference {

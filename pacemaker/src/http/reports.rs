@@ -10,6 +10,7 @@ use common::api::nodes::REPORT;
 use common::assignment::Report;
 use common::id::is_other_cluster;
 use http::{HeaderValue, StatusCode};
+use pacemaker_core::command::{Command, NoteRouterPorts};
 
 use crate::http::Api;
 use crate::http::authentication::Caller;
@@ -40,10 +41,17 @@ async fn take(
     if !is_known {
         return Err(missing(node));
     }
+    let ports = report.router.as_ref().and_then(|router| router.ports);
     api.leader
         .report(report)
         .await
         .map_err(|error| Failure::unavailable("no_leader", error.to_string()))?;
+    let note = ports.map(|ports| NoteRouterPorts { node, ports });
+    if let Some(note) = note.filter(|note| api.replica.read(|state| note.is_news(state)))
+        && let Err(failure) = api.propose(Command::NoteRouterPorts(note)).await
+    {
+        tracing::debug!(%node, ?failure, "could not record a router's ports: its next report tries again");
+    }
     let mut answer = StatusCode::NO_CONTENT.into_response();
     if is_draining {
         answer

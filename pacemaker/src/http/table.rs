@@ -2,10 +2,10 @@
 
 use crate::http::endpoint::Route;
 use crate::http::{
-    applications, backups, buckets, certificates, changes, clocks, cluster, crons, domains, git,
-    hostnames, imports, jobs, join, keep, nodes, offers, packages, people, recovery, replicas,
-    reports, repositories, routes, runs, runtimes, services, sessions, settings, statistics,
-    tokens, upgrades, user_tokens, why, workspaces,
+    applications, backups, buckets, certificates, changes, clocks, cluster, crons, disks, domains,
+    git, hostnames, imports, jobs, join, keep, moves, nodes, offers, packages, people, recovery,
+    replicas, reports, repositories, routes, runs, runtimes, services, sessions, settings,
+    statistics, tokens, upgrades, user_tokens, why, workspaces,
 };
 
 /// All endpoints.
@@ -25,6 +25,8 @@ pub(crate) fn endpoints() -> Vec<Route> {
         hostnames::endpoints,
         jobs::endpoints,
         nodes::endpoints,
+        moves::endpoints,
+        disks::endpoints,
         reports::endpoints,
         repositories::endpoints,
         join::endpoints,

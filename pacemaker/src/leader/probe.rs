@@ -35,19 +35,31 @@ impl Prober {
         }
     }
 
-    /// Probes the nodes that have been silent for two thirds of the TTL.
-    pub(super) fn look(&mut self, replica: &Replica, sightings: &Sightings, now: Timestamp) {
+    /// Probes the nodes that have been silent for two thirds of the TTL. Returns true if that is at least half of
+    /// them.
+    pub(super) fn look(
+        &mut self,
+        replica: &Replica,
+        sightings: &Sightings,
+        now: Timestamp,
+    ) -> bool {
         let ttl = replica.read(State::settings).node_ttl;
         if now.since(sightings.elected) < quiet(ttl) {
-            return;
+            return false;
         }
-        let nodes = replica.read(State::nodes);
-        for node in nodes.iter().filter(|node| reports(node)) {
-            let is_due = now.since(last_sign(sightings, node)) >= quiet(ttl);
-            if is_due && self.under_way.len() < AT_ONCE && self.under_way.insert(node.id) {
+        let mut nodes = replica.read(State::nodes);
+        nodes.retain(reports);
+        let mut silent = 0;
+        for node in nodes
+            .iter()
+            .filter(|node| now.since(last_sign(sightings, node)) >= quiet(ttl))
+        {
+            silent += 1;
+            if self.under_way.len() < AT_ONCE && self.under_way.insert(node.id) {
                 self.ask(node, ttl);
             }
         }
+        silent > 0 && silent * 2 >= nodes.len()
     }
 
     fn ask(&mut self, node: &Node, ttl: Span) {

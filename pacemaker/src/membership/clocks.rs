@@ -151,13 +151,13 @@ fn differs(ahead_ms: i64) -> bool {
 }
 
 /// `12 s ahead of`, in one unit.
-fn in_words(ahead_ms: i64) -> String {
+pub(super) fn in_words(ahead_ms: i64) -> String {
     let seconds = ahead_ms.unsigned_abs() / 1000;
     let long = match seconds {
         0..=119 => format!("{}.{} s", seconds, ahead_ms.unsigned_abs() % 1000 / 100),
         120..=7199 => format!("{} min", seconds / 60),
-        7200..=172_799 => format!("{} h", seconds / 3600),
-        _ => format!("{} days", seconds / 86_400),
+        7200..=170_999 => format!("{} h", (seconds + 1_800) / 3600),
+        _ => format!("{} days", (seconds + 43_200) / 86_400),
     };
     let side = if ahead_ms < 0 { "behind" } else { "ahead of" };
     format!("{long} {side}")
@@ -185,6 +185,7 @@ mod tests {
             release: None,
             known_release: None,
             clock_ahead_ms: Some(*ahead_ms),
+            cannot_reach: None,
         };
         ClusterStatus {
             id: String::new(),

@@ -6,16 +6,19 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::api::disks::DiskFill;
 use common::api::{ClusterStatus, MemberPart, MemberView};
 use common::id::{Generation, NodeId};
 use common::node::{Node, NodeState, Role};
 use common::protocol::ProtocolVersion;
 use common::time::{Span, Timestamp};
-use host::free_bytes;
+use host::{free_bytes, used_bytes};
 use pacemaker_client::Comparison;
 use pacemaker_client::tls::{Tls, wall_clock};
 use pacemaker_core::State;
 
+use super::faults::Findings;
+use super::machines::{MachineChecker, MachineChecks, PINGS};
 use super::{Members, clocks};
 use crate::peer::{Group, Member, MemberStatus, PeerResponse, Request};
 
@@ -26,6 +29,8 @@ pub(crate) struct StatusSource {
     pub(crate) data_dir: PathBuf,
     /// Its certificate, when it has one.
     pub(crate) tls: Option<Tls>,
+    /// Checks the machines of all nodes.
+    pub(crate) machines: Arc<MachineChecker>,
 }
 
 impl fmt::Debug for StatusSource {
@@ -52,15 +57,18 @@ impl Members {
         let cluster = self
             .replica
             .read(|state| state.cluster().map(|(id, _)| id.to_owned()))?;
-        let group = self.leaders_view(&own).await.unwrap_or_else(|| own.clone());
-        let statuses = self.ask_all(&group).await;
+        let nodes = self.replica.read(State::nodes);
+        let asking = async {
+            let group = self.leaders_view(&own).await.unwrap_or_else(|| own.clone());
+            (self.ask_all(&group, STATUS_PATIENCE).await, group)
+        };
+        let ((statuses, group), checks) = tokio::join!(asking, self.source.machines.check(&nodes));
         // Raft keeps naming a leader that is gone, or has lost its majority, until there is another.
         let leader = group.leader.filter(|leader| {
             let is_own = *leader == self.proposer.own();
             statuses.contains_key(leader) && (!is_own || self.proposer.leads_a_majority())
         });
         let group = Group { leader, ..group };
-        let nodes = self.replica.read(State::nodes);
         let releases = self.proposer.releases();
         let release_of = |number: u64| {
             let known = releases.iter().find(|known| known.member == number);
@@ -72,6 +80,7 @@ impl Members {
             .map(|member| MemberView {
                 known_release: release_of(member.number),
                 clock_ahead_ms: clock_ahead(&statuses, leader, member.number),
+                cannot_reach: cannot_reach(&statuses, (own.own, &checks), member.number),
                 ..view(&group, member, &nodes, statuses.get(&member.number))
             })
             .collect();
@@ -94,21 +103,53 @@ impl Members {
             members,
             problems: Vec::new(),
         };
-        status.problems = problems(&group, &status, &statuses, wall_clock());
+        let findings = Findings {
+            status: &status,
+            nodes: &nodes,
+            checks: &checks,
+        };
+        let mut all = problems(&group, &findings, &statuses, wall_clock());
+        // With one former member, the cluster has moved to another machine; with more, it has lost its redundancy.
+        if group.voters().len() == 1 && former.len() > 1 {
+            all.push("Only one pacemaker is left: if it fails, nothing can be changed. Add two with `pm cluster token --roles pacemaker,heart,router`.".to_owned());
+        }
+        all.extend(self.other_problems(&findings, &statuses));
+        status.problems = all;
+        Some(status)
+    }
+
+    /// What is wrong with machines and data.
+    fn other_problems(
+        &self,
+        findings: &Findings<'_>,
+        statuses: &BTreeMap<u64, MemberStatus>,
+    ) -> Vec<String> {
         let differing = statuses
             .values()
             .flat_map(|status| &status.differing_clocks)
             .map(|(node, ahead_ms)| (*node, *ahead_ms));
-        let of_clocks = clocks::problems(&status, &nodes, &differing.collect());
-        status.problems.extend(of_clocks);
-        status.problems.extend(problems_of_nodes(&nodes));
-        let of_data = self.replica.read(State::problems_of_data);
-        status.problems.extend(of_data);
-        let of_certificates = |state: &State| state.problems_of_certificates(wall_clock());
-        status.problems.extend(self.replica.read(of_certificates));
-        let of_backups = |state: &State| state.problems_of_backups(wall_clock());
-        status.problems.extend(self.replica.read(of_backups));
-        Some(status)
+        let mut problems = findings.problems();
+        problems.extend(clocks::problems(
+            findings.status,
+            findings.nodes,
+            &differing.collect(),
+        ));
+        problems.extend(problems_of_nodes(findings.nodes));
+        self.replica.read(|state| {
+            problems.extend(state.problems_of_data());
+            problems.extend(state.problems_of_certificates(wall_clock()));
+            problems.extend(state.problems_of_backups(wall_clock()));
+        });
+        problems
+    }
+
+    /// The most bytes by which the disk with a pacemaker's packages is too full.
+    pub(crate) async fn excess_of_disks(&self) -> u64 {
+        let statuses = self.ask_all(&self.proposer.group(), STATUS_PATIENCE).await;
+        let excesses = statuses
+            .values()
+            .map(|status| status.packages_disk.excess());
+        excesses.max().unwrap_or_default()
     }
 
     /// The group as the leader sees it. Only the leader knows how far each member is.
@@ -121,8 +162,13 @@ impl Members {
         }
     }
 
-    async fn ask_all(&self, group: &Group) -> BTreeMap<u64, MemberStatus> {
-        let deadline = std::time::Instant::now() + STATUS_PATIENCE;
+    /// The status of each member that answers in time.
+    pub(super) async fn ask_all(
+        &self,
+        group: &Group,
+        patience: Duration,
+    ) -> BTreeMap<u64, MemberStatus> {
+        let deadline = std::time::Instant::now() + patience;
         let asking = group.members.iter().map(|member| async move {
             if member.number == self.proposer.own() {
                 return Some((member.number, self.own_status()));
@@ -144,6 +190,8 @@ impl Members {
 
     /// The status of this pacemaker.
     pub(crate) fn own_status(&self) -> MemberStatus {
+        let packages = self.source.data_dir.join("packages");
+        let fill = used_bytes(&packages).zip(free_bytes(&packages));
         MemberStatus {
             applied: self.replica.applied(),
             disk_available: free_bytes(&self.source.data_dir),
@@ -151,6 +199,11 @@ impl Members {
             release: env!("CARGO_PKG_VERSION").to_owned(),
             clock: Some(wall_clock()),
             differing_clocks: self.clocks.differing(),
+            leads_in: Some(self.proposer.status().term)
+                .filter(|_| self.proposer.leads_a_majority()),
+            unreached: Some(self.unreached()),
+            packages_disk: fill
+                .map_or_else(DiskFill::default, |(used, free)| DiskFill { used, free }),
             behind_ms: Some(0),
         }
     }
@@ -185,7 +238,22 @@ fn view(
         release: status.map(|status| status.release.clone()),
         known_release: None,
         clock_ahead_ms: None,
+        cannot_reach: None,
     }
+}
+
+/// The nodes that a member cannot reach. The pacemaker `own` has checked all machines.
+fn cannot_reach(
+    statuses: &BTreeMap<u64, MemberStatus>,
+    (own, checks): (u64, &MachineChecks),
+    member: u64,
+) -> Option<Vec<NodeId>> {
+    let mut unreached = statuses.get(&member)?.unreached.clone()?;
+    let silent = checks
+        .iter()
+        .filter(|(_, check)| member == own && check.lost == PINGS);
+    unreached.extend(silent.map(|(node, _)| node.0).filter(|node| *node != own));
+    Some(unreached.into_iter().map(NodeId).collect())
 }
 
 /// By how many milliseconds a member's clock is ahead of the leader's.
@@ -212,17 +280,18 @@ fn joining(node: &Node) -> MemberView {
         release: None,
         known_release: None,
         clock_ahead_ms: None,
+        cannot_reach: None,
     }
 }
 
 /// What is wrong, worst first, one sentence each.
 fn problems(
     group: &Group,
-    status: &ClusterStatus,
+    findings: &Findings<'_>,
     statuses: &BTreeMap<u64, MemberStatus>,
     now: Timestamp,
 ) -> Vec<String> {
-    let mut problems = Vec::new();
+    let (status, mut problems) = (findings.status, Vec::new());
     let voters = group.voters();
     let alive = voters
         .iter()
@@ -235,8 +304,10 @@ fn problems(
             voters.len(),
         ));
     } else if group.leader.is_none() {
-        problems
-            .push("No pacemaker leads at the moment; a new leader is being elected.".to_owned());
+        problems.push(match findings.cause_of_no_leader() {
+            Some(cause) => format!("No pacemaker leads, although enough of them answer: {cause}."),
+            None => "No pacemaker leads at the moment; a new leader is being elected.".to_owned(),
+        });
     } else if voters.len() > 1 && alive == needed && alive < voters.len() {
         problems.push(format!(
             "Only {alive} of {} voters answer: if one more fails, nothing can be changed.",
@@ -251,7 +322,7 @@ fn problems(
     }
     if voters.len().is_multiple_of(2) {
         problems.push(format!(
-            "{} pacemakers vote, which is an even number: with one more, the cluster could survive one more failure.",
+            "{} pacemakers vote, which is an even number: with one more, the cluster could survive one more failure. Add one with `pm cluster token --roles pacemaker,heart,router`.",
             voters.len()
         ));
     }
@@ -286,7 +357,7 @@ fn problems_of_member(
     if let Some(free) = member.disk_available.filter(|free| *free < DISK_LOW_BYTES) {
         let free = free / (1024 * 1024);
         problems.push(format!(
-            "The disk of {name} has {free} MiB left for its log."
+            "The disk of {name} has {free} MiB left for its log: `pm cluster disk` shows what takes the space."
         ));
     }
     match member.certificate_expires {
@@ -313,7 +384,7 @@ fn problems_of_nodes(nodes: &[Node]) -> Vec<String> {
         .filter(is_down)
         .map(|node| {
             format!(
-                "Node {} ({}) is down: it has stopped reporting.",
+                "Node {0} ({1}) is down: it has stopped reporting. Run `systemctl start paasmaker` there, or `pm node remove {0}` if it is gone for good.",
                 node.id, node.description.name
             )
         })
@@ -347,6 +418,7 @@ mod tests {
             release: None,
             known_release: Some(ProtocolVersion::FIRST),
             clock_ahead_ms: None,
+            cannot_reach: None,
         };
 
         let problems = |in_force| problems_of_member(&member, in_force, Timestamp(0));

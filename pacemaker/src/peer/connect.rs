@@ -176,6 +176,13 @@ pub(super) enum ConnectError {
     },
 }
 
+/// True if a connection failed because one side takes the other's certificate for expired. The libraries in between
+/// keep only the text of that error.
+pub(crate) fn is_expiry(reason: &str) -> bool {
+    let reason = reason.to_ascii_lowercase();
+    reason.contains("certificate") && reason.contains("expired")
+}
+
 impl From<io::Error> for ConnectError {
     fn from(error: io::Error) -> Self {
         match error.kind() {

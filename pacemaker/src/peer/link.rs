@@ -90,6 +90,8 @@ struct Shared {
     /// Tells the dialer that a request needs the connection, so that it ends its pause.
     wanted: Notify,
     numbers: AtomicU64,
+    /// When the peer last answered, to within the time between two pings; at first, when the link was created.
+    answered: watch::Sender<Instant>,
 }
 
 #[derive(Clone, Debug)]
@@ -140,6 +142,7 @@ impl Link {
             protocol: AtomicU32::new(0),
             wanted: Notify::new(),
             numbers: AtomicU64::new(1),
+            answered: watch::Sender::new(Instant::now()),
         });
         let dialer = Dialer {
             shared: Arc::clone(&shared),
@@ -148,6 +151,7 @@ impl Link {
             stop: stop.clone(),
             lost: None,
             is_shut_out: false,
+            has_blamed_clocks: false,
         };
         tokio::spawn(dialer.run());
         Self {
@@ -184,6 +188,11 @@ impl Link {
             State::Up(connection) => Some(connection.hello.clone()),
             State::Connecting | State::Down(_) => None,
         }
+    }
+
+    /// How long the peer has not answered.
+    pub(crate) fn silence(&self) -> Duration {
+        self.shared.answered.borrow().elapsed()
     }
 
     /// The last protocol version that the peer reported, whether it is connected or not.

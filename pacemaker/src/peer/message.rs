@@ -1,13 +1,14 @@
 //! Requests between pacemakers, and their answers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use common::api::disks::DiskFill;
 use common::assignment::Report;
 use common::id::{Generation, NodeId};
-use common::time::Timestamp;
+use common::time::{Span, Timestamp};
 use pacemaker_core::command::{Command, Outcome, Rejection};
 use pacemaker_core::sightings::Sightings;
 use serde::de::Visitor;
@@ -44,6 +45,8 @@ pub(crate) enum Request {
     Status,
     /// Asks for the group as the peer sees it.
     Group,
+    /// Asks which nodes have sent reports to the peer, whether or not it could forward them.
+    Heard,
 }
 
 /// The answer to a request.
@@ -72,6 +75,8 @@ pub(crate) enum PeerResponse {
     Status(Box<MemberStatus>),
     /// To [`Request::Group`].
     Group(Box<Group>),
+    /// To [`Request::Heard`]: how long ago each node last reported.
+    Heard(BTreeMap<NodeId, Span>),
     /// Nothing was done, because only the leader does this. It may be this member.
     NotLeader(Option<u64>),
     /// Nothing was done: the disk of the leader's log is full.
@@ -99,6 +104,15 @@ pub(crate) struct MemberStatus {
     /// Nodes that told it that their clocks differ from the leader's, and by how many milliseconds.
     #[serde(default)]
     pub(crate) differing_clocks: BTreeMap<NodeId, i64>,
+    /// The members that it has not reached for a while; none if its program does not report them.
+    #[serde(default)]
+    pub(crate) unreached: Option<BTreeSet<u64>>,
+    /// The term in which it leads a majority, if it does.
+    #[serde(default)]
+    pub(crate) leads_in: Option<u64>,
+    /// How full the disk with its packages is.
+    #[serde(default)]
+    pub(crate) packages_disk: DiskFill,
     /// By how many milliseconds the clock of the requesting pacemaker is ahead of this one's; not sent.
     #[serde(skip)]
     pub(crate) behind_ms: Option<i64>,

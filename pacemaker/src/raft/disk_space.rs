@@ -74,8 +74,8 @@ impl DiskSpace {
     }
 }
 
-/// True for commands that a full disk must not prevent: those that end or remove something, and those with which the
-/// leader carries out earlier decisions.
+/// True for commands that a full disk must not prevent: those that end or remove something, those with which the
+/// leader carries out earlier decisions, and those that let users save or delete their own data.
 fn is_way_out(command: &Command) -> bool {
     match command {
         Command::Once(Once { command, .. }) => is_way_out(command),
@@ -91,6 +91,18 @@ fn is_way_out(command: &Command) -> bool {
         | Command::DrainNode(_)
         | Command::DrainForShutdown(_)
         | Command::RemoveNode(_)
+        | Command::DropVersions(_)
+        | Command::DeleteService(_)
+        | Command::RemoveServer(_)
+        | Command::RecordServices(_)
+        | Command::RecordCleanup(_)
+        | Command::DeleteBackup(_)
+        | Command::ExpireFinalBackups(_)
+        | Command::NoteRemovedObjects(_)
+        | Command::DeleteOldData(_)
+        | Command::NoteOldDataDeleted(_)
+        | Command::StartRun(_)
+        | Command::NoteTransfer(_)
         | Command::ForgetPackages(_) => true,
         _ => false,
     }

@@ -5,6 +5,7 @@
 //! leader, and asks the others whether they would vote for it. Those that still hear the leader refuse, and nothing
 //! changes.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
@@ -13,8 +14,8 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::peer::{Event, Group, Member, PeerAddress};
-use crate::raft::Proposer;
+use crate::peer::{Ballot, Event, Group, Member, PeerAddress, StoredLogId, StoredVote};
+use crate::raft::{Proposer, Status};
 
 /// Within this time, the others notice the same, and give up their leases, too.
 const NOTICE: Duration = Duration::from_millis(4);
@@ -25,6 +26,10 @@ const STAGGER: Duration = Duration::from_millis(30);
 const ROUND: Duration = Duration::from_millis(120);
 /// How many attempts to make before leaving the election to Raft's timeouts.
 const ROUNDS: u32 = 3;
+/// How long a pacemaker that stands last waits for the others: time for three of their elections.
+const LAST_CANDIDATE_DELAY: Duration = Duration::from_secs(2);
+/// How long a leader that abdicates keeps sending its last entries, which the successor needs.
+const ABDICATION_DELAY: Duration = Duration::from_millis(200);
 /// How long a leader that stops waits for its successor.
 const HAND_OVER_PATIENCE: Duration = Duration::from_secs(1);
 /// The leader must have heard from a successor within this time.
@@ -120,7 +125,11 @@ impl Proposer {
         if self.raft.handle_transfer_leader(release).await.is_err() {
             return;
         }
-        let rank = voters.iter().take_while(|voter| **voter < own).count();
+        let is_last = self.stands_last.load(Ordering::Relaxed);
+        let rank = voters
+            .iter()
+            .filter(|voter| is_last || **voter < own)
+            .count();
         let mut at = started + NOTICE + STAGGER * u32::try_from(rank).unwrap_or(u32::MAX);
         for _ in 0..ROUNDS {
             loop {
@@ -144,6 +153,30 @@ impl Proposer {
         }
     }
 
+    /// Gives the others the first chance in elections for this long. This pacemaker stands only if the cluster has
+    /// been without a leader for [`LAST_CANDIDATE_DELAY`]: a leader that few can reach is better than none.
+    pub(crate) async fn stand_last(&self, time: Duration) {
+        self.stands_last.store(true, Ordering::Relaxed);
+        self.raft.runtime_config().elect(false);
+        let until = Instant::now() + time;
+        let mut led = Instant::now();
+        let mut looks = tokio::time::interval(ROUND);
+        let term = self.status().term;
+        let leads_again = |status: Status| status.is_leader && status.term > term;
+        while looks.tick().await < until && !leads_again(self.status()) && !self.is_removed() {
+            if self.is_led() {
+                led = Instant::now();
+            } else if led.elapsed() >= LAST_CANDIDATE_DELAY {
+                led = Instant::now();
+                if self.raft.trigger().elect(true).await.is_err() {
+                    break;
+                }
+            }
+        }
+        self.stands_last.store(false, Ordering::Relaxed);
+        self.raft.runtime_config().elect(!self.is_removed());
+    }
+
     /// Resolves when another pacemaker leads, or none.
     pub(super) async fn leader_is_not(&self, gone: u64) {
         loop {
@@ -163,11 +196,41 @@ impl Proposer {
         }
     }
 
+    /// Hands over to a voter that cannot reach this pacemaker, and so cannot ask for its vote or say that it has won.
+    ///
+    /// Raft would stay a leader that refuses everything, and could not stand again if the successor failed. So it votes
+    /// for the successor unasked. That is safe, because the vote is counted nowhere, and only rules out other votes.
+    pub(crate) async fn abdicate(&self, successor: u64) {
+        let before = self.group();
+        if !self.begin_hand_over(successor).await {
+            return;
+        }
+        tokio::time::sleep_until(Instant::now() + ABDICATION_DELAY).await;
+        let ballot = Ballot {
+            vote: StoredVote {
+                term: before.term + 1,
+                node: successor,
+                committed: false,
+            },
+            last: Some(StoredLogId {
+                term: before.term,
+                index: self.group().last,
+            }),
+            is_transfer: true,
+        };
+        let answer = self.vote(ballot).await;
+        tracing::debug!(successor, ?answer, "voted for the successor");
+    }
+
+    /// Stops leading, and asks this voter to take over. Returns false if Raft has stopped.
+    async fn begin_hand_over(&self, successor: u64) -> bool {
+        tracing::info!(successor, "handing the cluster over");
+        self.raft.trigger().transfer_leader(successor).await.is_ok()
+    }
+
     /// Hands over to this voter. Returns false if no other pacemaker leads in time.
     pub(crate) async fn hand_over_to(&self, successor: u64) -> bool {
-        tracing::info!(successor, "handing the cluster over");
-        let trigger = self.raft.trigger();
-        if trigger.transfer_leader(successor).await.is_err() {
+        if !self.begin_hand_over(successor).await {
             return false;
         }
         let own = self.own();

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use common::id::Generation;
@@ -82,6 +83,8 @@ pub(crate) struct Proposer {
     pub(super) working: TaskTracker,
     /// True once this pacemaker knows that it was removed from the group.
     pub(super) removed: Arc<watch::Sender<bool>>,
+    /// True while the others get the first chance in an election.
+    pub(super) stands_last: Arc<AtomicBool>,
 }
 
 /// What happened to a command that was given to this pacemaker's Raft.

@@ -47,6 +47,8 @@ pub(crate) enum Refusal {
     BackendRefused,
     /// Nothing responds at the backend's address.
     BackendUnreachable,
+    /// The backend's queue of connections is full.
+    BackendOverloaded,
     /// The backend closed the connection before the end of the response's head.
     BackendClosed,
     /// The backend's response is not HTTP.
@@ -63,7 +65,7 @@ pub(crate) enum Refusal {
 
 impl Refusal {
     /// All reasons, in the order of their discriminants.
-    pub(crate) const ALL: [Self; 27] = [
+    pub(crate) const ALL: [Self; 28] = [
         Self::BadRequest,
         Self::NeedsTls,
         Self::BadVersion,
@@ -85,6 +87,7 @@ impl Refusal {
         Self::HoldExpired,
         Self::BackendRefused,
         Self::BackendUnreachable,
+        Self::BackendOverloaded,
         Self::BackendClosed,
         Self::BackendProtocol,
         Self::BackendHeadTooLarge,
@@ -122,6 +125,7 @@ impl Refusal {
             Self::HoldExpired => "hold_expired",
             Self::BackendRefused => "backend_refused",
             Self::BackendUnreachable => "backend_unreachable",
+            Self::BackendOverloaded => "backend_overloaded",
             Self::BackendClosed => "backend_closed",
             Self::BackendProtocol => "backend_protocol",
             Self::BackendHeadTooLarge => "backend_head_too_large",
@@ -158,7 +162,9 @@ impl Refusal {
             | Self::BackendClosed
             | Self::BackendProtocol
             | Self::BackendHeadTooLarge => StatusCode::BAD_GATEWAY,
-            Self::BackendUnreachable | Self::BackendTimeout => StatusCode::GATEWAY_TIMEOUT,
+            Self::BackendUnreachable | Self::BackendOverloaded | Self::BackendTimeout => {
+                StatusCode::GATEWAY_TIMEOUT
+            }
         }
     }
 
@@ -206,6 +212,7 @@ impl Refusal {
             }
             Self::BackendRefused => "The application did not accept a connection.",
             Self::BackendUnreachable => "The machine of the application does not answer.",
+            Self::BackendOverloaded => "The application is too slow for its load: scale it.",
             Self::BackendClosed => "The application closed the connection without an answer.",
             Self::BackendProtocol => "The application's answer is not valid HTTP.",
             Self::BackendHeadTooLarge => {

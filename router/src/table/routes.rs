@@ -110,6 +110,7 @@ fn to_api(api_proxy: SocketAddr) -> Route {
             instance: InstanceId(0),
             version: VersionNumber(0),
             address: api_proxy,
+            is_overloaded: false,
         }],
         hold: false,
         lacks_data: false,
@@ -259,6 +260,7 @@ impl Registry {
         let key = (source.instance, source.address);
         if let Some(known) = self.backends.get_mut(&key) {
             known.left = None;
+            known.backend.update(source);
             return Arc::clone(&known.backend);
         }
         let slot = self.free_slots.pop().unwrap_or_else(|| {
@@ -347,6 +349,7 @@ mod tests {
                     instance: InstanceId(*instance),
                     version: VersionNumber(1),
                     address: SocketAddr::from(([127, 0, 0, 1], 20_000)),
+                    is_overloaded: false,
                 })
                 .collect(),
             hold: false,

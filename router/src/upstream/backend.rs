@@ -30,6 +30,7 @@ pub(crate) struct Backend {
     pub(crate) tallies: Tallies,
     in_flight: AtomicU64,
     is_leaving: AtomicBool,
+    is_overloaded: AtomicBool,
     /// Notified when a leaving backend has finished its last request.
     report: Arc<Notify>,
 }
@@ -52,6 +53,7 @@ impl Backend {
             tallies,
             in_flight: AtomicU64::new(0),
             is_leaving: AtomicBool::new(false),
+            is_overloaded: AtomicBool::new(source.is_overloaded),
             report,
         }
     }
@@ -69,6 +71,17 @@ impl Backend {
     /// True when the newest table has dropped this backend.
     pub(crate) fn is_leaving(&self) -> bool {
         self.is_leaving.load(Ordering::Relaxed)
+    }
+
+    /// Takes over what a newer table says about this backend.
+    pub(crate) fn update(&self, source: &common::routing_table::Backend) {
+        self.is_overloaded
+            .store(source.is_overloaded, Ordering::Relaxed);
+    }
+
+    /// True if the table says that it drops connections because it is too slow. Its machine is alive then.
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.is_overloaded.load(Ordering::Relaxed) && !self.is_leaving()
     }
 
     /// Counts the start of a request; only for [`InFlight`](crate::upstream::in_flight::InFlight).

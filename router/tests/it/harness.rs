@@ -167,6 +167,7 @@ pub(crate) fn route(backends: &[(u64, SocketAddr)]) -> Route {
                 instance: InstanceId(*instance),
                 version: VersionNumber(1),
                 address: *address,
+                is_overloaded: false,
             })
             .collect(),
         hold: false,

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use integration::{ALL_ROLES, NamespaceCluster, eventually};
 
 use super::{THREE, places, servers};
@@ -25,29 +25,13 @@ async fn three_that_find_out() -> Result<Option<NamespaceCluster>> {
     Ok(Some(cluster))
 }
 
-/// Waits until `pm cluster status` has nothing to say.
-async fn all_is_well(cluster: &NamespaceCluster) -> Result<()> {
-    let client = cluster.client()?;
-    let well = eventually("nothing is wrong", || async {
-        let status = client.cluster_status().await.ok()?;
-        status.problems.is_empty().then_some(())
-    });
-    let outcome = well.await;
-    let status = client.cluster_status().await?;
-    outcome.with_context(|| format!("{:?}", status.problems))
-}
-
 /// Waits until `pm cluster status` says that instances of a node cannot be reached, or did, in these words.
 async fn is_said_of(cluster: &NamespaceCluster, machine: u8) -> Result<String> {
-    let client = cluster.client_of(cluster.pacemakers_but(&[machine])[0])?;
-    let node = cluster.node(machine)?;
-    let named = format!(" on node {node} ");
-    eventually("what cannot be reached is said", || async {
-        let status = client.cluster_status().await.ok()?;
-        let mut problems = status.problems.into_iter();
-        problems.find(|problem| problem.contains(&named))
-    })
-    .await
+    let named = format!(" on node {} ", cluster.node(machine)?);
+    let other = cluster.pacemakers_but(&[machine])[0];
+    cluster
+        .reports(other, &[&named, "cannot be reached from"])
+        .await
 }
 
 #[tokio::test]
@@ -96,7 +80,7 @@ async fn a_machine_with_another_address_is_found_without_a_restart() -> Result<(
         tally.all_answered()?;
         cluster.answers_through(&[1, 2, 3], "web").await?;
         cluster.leader().await?;
-        all_is_well(&cluster).await?;
+        cluster.all_is_well().await?;
         println!("all was well after {:?}", moved.elapsed());
     }
     ensure!(before == places(&cluster).await?, "something was restarted");
@@ -105,7 +89,7 @@ async fn a_machine_with_another_address_is_found_without_a_restart() -> Result<(
     cluster.end_agent(follower).await?;
     cluster.start_agent(follower)?;
     cluster.all_take_part().await?;
-    all_is_well(&cluster).await?;
+    cluster.all_is_well().await?;
     cluster.all_agents_run()?;
     cluster.passed();
     Ok(())
@@ -135,7 +119,7 @@ async fn a_wrong_address_that_was_given_is_said_and_counts_once_it_is_corrected(
     cluster.end_agent(machine).await?;
     cluster.start_agent(machine)?;
     cluster.all_take_part().await?;
-    all_is_well(&cluster).await?;
+    cluster.all_is_well().await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
     cluster.passed();
     Ok(())
@@ -175,7 +159,7 @@ async fn instances_behind_a_closed_port_range_are_replaced() -> Result<()> {
         ensure!(output.contains("cannot be reached from"), "{output}");
     }
     ensure!(answered < Duration::from_secs(60), "{answered:?}");
-    all_is_well(&cluster).await?;
+    cluster.all_is_well().await?;
     // Its machine is the emptiest, and avoided; a leader that does not know why finds out.
     cluster.deploy(&servers(1)?).await?;
     cluster.answers_through(&others, "web").await?;

@@ -115,15 +115,7 @@ async fn e5_a_machine_whose_clock_is_set_runs_nothing_twice_and_loses_no_request
         load.stop().await.all_answered()?;
     }
     ensure!(!taken.exists(), "two were alive at the same time");
-    let client = cluster.client()?;
-    let well = eventually("all is well", || async {
-        let status = client.cluster_status().await.ok()?;
-        status.problems.is_empty().then_some(())
-    });
-    if let Err(error) = well.await {
-        let status = client.cluster_status().await?;
-        return Err(error.context(status.problems.join("\n")));
-    }
+    cluster.all_is_well().await?;
     cluster.passed();
     Ok(())
 }

@@ -163,7 +163,14 @@ async fn strange_clients_are_refused_and_expired_ones_recorded() {
     meet(expired.client_config(Expect::Pacemaker), port)
         .await
         .unwrap();
-    assert!(serving.await.unwrap().identity.unwrap().is_expired);
+    assert!(
+        serving
+            .await
+            .unwrap()
+            .identity
+            .unwrap()
+            .is_expired_at(wall_clock())
+    );
 
     // Another authority, which the client trusts through a root of its own. It has to accept the server first.
     let stranger = Authority::new("c1").tls(7, Role::Heart);

@@ -14,11 +14,11 @@ pub struct Addresses<'state> {
 }
 
 impl State {
-    /// Builds URLs of hostnames for routers with these ports.
+    /// Builds URLs of hostnames with the routers' ports, or with the `configured` ones until they are known.
     #[must_use]
-    pub fn addresses(&self, ports: RouterPorts) -> Addresses<'_> {
+    pub fn addresses(&self, configured: RouterPorts) -> Addresses<'_> {
         Addresses {
-            ports,
+            ports: self.router_ports(configured),
             certificates: self.certificates.by_name(),
         }
     }

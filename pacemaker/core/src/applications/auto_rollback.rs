@@ -18,14 +18,13 @@ use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::instances::Instance;
 use crate::records::outcome::{Rejection, stale};
+use crate::records::people::PLATFORM;
 use crate::state::State;
 use crate::text::head;
 use crate::transition::Transition;
 
 /// The number of tolerated restarts, because even good versions crash once.
 const RESTARTS_FORGIVEN: u32 = 1;
-/// The author of automatic rollbacks, as jobs show it.
-const PLATFORM: &str = "paasmaker";
 
 impl State {
     /// The version to roll back to, and the reason.

@@ -317,7 +317,7 @@ impl Transition<'_> {
 }
 
 /// True if no later version has the credentials of one of its services, which backups and exports need.
-fn is_last_user(application: &Application, version: &Version) -> bool {
+pub(super) fn is_last_user(application: &Application, version: &Version) -> bool {
     let is_last = |service: &ServiceSpec| {
         let last = application.versions.values().rfind(|one| {
             let credentials = one.credentials.as_ref();

@@ -219,6 +219,8 @@ fn is_at_rest(instance: &Instance, wanted: DesiredInstance) -> bool {
                 && instance.seen.restarts == 0
                 && instance.seen.unreachable.is_none()
                 && instance.seen.unready.is_none()
+                && !instance.seen.is_overloaded
+                && !instance.is_moving
         }
         DesiredInstance::Registered => matches!(
             instance.seen.state,

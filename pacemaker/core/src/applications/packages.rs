@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::limits::{PACKAGE_GRACE, PACKAGES_MAX};
 use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::people::Holder;
-use crate::records::applications::{Application, PackageRecord};
+use crate::records::applications::{Application, PackageRecord, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::people::Scope;
 use crate::state::State;
@@ -64,8 +64,10 @@ impl LogCommand for CommitPackage {
                 size: *size,
                 committed: now,
                 uploaders: Vec::new(),
+                was_used: false,
             });
         record.committed = now;
+        record.was_used = false;
         if let Some(uploader) = change.by.clone().filter(|_| has_uploaders) {
             record.uploaders.retain(|one| *one != uploader);
             record.uploaders.push(uploader);
@@ -149,14 +151,23 @@ impl State {
     /// A package that was just uploaded and not deployed yet is not among them.
     #[must_use]
     pub fn referenced_packages(&self) -> BTreeSet<Digest> {
+        self.references()
+            .map(|package| package.digest.clone())
+            .collect()
+    }
+
+    /// True if a kept version or a backup needs this package.
+    #[must_use]
+    pub fn is_referenced(&self, digest: &Digest) -> bool {
+        self.references().any(|package| package.digest == *digest)
+    }
+
+    fn references(&self) -> impl Iterator<Item = &PackageReference> {
         self.applications
             .values()
             .flat_map(|application| application.versions.values())
-            .flat_map(|version| std::iter::once(&version.source).chain(version.package.as_ref()))
-            .filter(|package| !package.is_nothing())
+            .flat_map(Version::packages)
             .chain(self.backup_contents())
-            .map(|package| package.digest.clone())
-            .collect()
     }
 
     /// Every committed package by digest.
@@ -165,15 +176,16 @@ impl State {
         &self.packages
     }
 
-    /// The packages that may be deleted: no kept version needs them, and they were committed longer ago than
-    /// [`PACKAGE_GRACE`].
+    /// The packages that may be deleted: nothing needs them, and they were used before, or were committed longer ago
+    /// than [`PACKAGE_GRACE`].
     #[must_use]
     pub fn needless_packages(&self, now: Timestamp) -> BTreeSet<Digest> {
         let referenced = self.referenced_packages();
         self.packages
             .iter()
             .filter(|(digest, record)| {
-                now.since(record.committed) > PACKAGE_GRACE && !referenced.contains(*digest)
+                (record.was_used || now.since(record.committed) > PACKAGE_GRACE)
+                    && !referenced.contains(*digest)
             })
             .map(|(digest, _)| digest.clone())
             .collect()

@@ -155,6 +155,7 @@ impl State {
             instance: instance.id,
             version: instance.version,
             address: SocketAddr::new(address, instance.seen.port?),
+            is_overloaded: instance.is_overloaded(),
         })
     }
 
@@ -356,6 +357,7 @@ mod tests {
                     instance: InstanceId(*instance),
                     version: VersionNumber(1),
                     address: SocketAddr::from(([10, 0, 0, 1], 20_000)),
+                    is_overloaded: false,
                 })
                 .collect(),
             hold: false,

@@ -157,6 +157,8 @@ fn instance_view(instance: &Instance) -> InstanceView {
             .copied()
             .collect(),
         unready: instance.seen.unready.clone(),
+        is_overloaded: instance.is_overloaded(),
+        is_moving: instance.is_moving,
         // Not part of the state: the leader adds it from reports.
         usage: None,
     }

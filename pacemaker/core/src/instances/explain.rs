@@ -75,7 +75,12 @@ impl State {
         lines.extend(self.failure_lines(instance));
         match instance.exposure {
             Exposure::In => {
-                let troubles = [self.unreachable_line(instance), self.unready_line(instance)];
+                let troubles = [
+                    self.unreachable_line(instance),
+                    self.unready_line(instance),
+                    self.overloaded_line(instance),
+                    moving_line(instance),
+                ];
                 let before = lines.len();
                 lines.extend(troubles.into_iter().flatten());
                 if lines.len() == before {
@@ -115,6 +120,31 @@ impl State {
             false => "requests go to other instances until its health check succeeds again",
         };
         Some(format!("{reason}; {consequence}"))
+    }
+
+    fn overloaded_line(&self, instance: &Instance) -> Option<String> {
+        let advice = || self.overload_advice(instance);
+        instance
+            .is_overloaded()
+            .then(|| format!("it is {}", advice()))
+    }
+
+    /// The diagnosis of an overloaded instance, with the command that helps.
+    pub(crate) fn overload_advice(&self, instance: &Instance) -> String {
+        let application = self.applications.get(&instance.application);
+        let version = application.and_then(|one| one.versions.get(&instance.version));
+        let present = version.map_or(1, |version| version.quantity(&instance.instance_type));
+        let typed = self.typed(instance.application);
+        let scale = if self.is_exclusive(instance) {
+            "it with more threads or workers, because its type is exclusive".to_owned()
+        } else {
+            let more = present.saturating_mul(2);
+            format!(
+                "it, for example with `pm scale {typed} {}={more}`",
+                instance.instance_type
+            )
+        };
+        format!("too slow for its load: scale {scale}; if it hangs, run `pm restart {typed}`")
     }
 
     /// How it last ended, its last output, and what its heart does next.
@@ -185,6 +215,11 @@ impl State {
             )
         })
     }
+}
+
+fn moving_line(instance: &Instance) -> Option<String> {
+    let line = "it gets requests until its replacement on another node serves, for a better spread";
+    instance.is_moving.then(|| line.to_owned())
 }
 
 /// Marks lines of output, to distinguish them from the explanation.

@@ -68,7 +68,8 @@ fn is_known(new_plan: &PlanBuilder<'_>, node: &NodeRecord, report: &HeartReport)
                     let is_same = (seen.state, seen.port, seen.pid, seen.restarts)
                         == (said.state, said.port, said.pid, said.restarts)
                         && seen.failure == said.failure
-                        && seen.unready == unready(state, said);
+                        && seen.unready == unready(state, said)
+                        && seen.is_overloaded == is_overloaded(state, report, said.id);
                     is_same
                         && seen.unreachable == new_plan.reach.of_instance(state, instance)
                         && instance.assigned
@@ -148,6 +149,7 @@ fn seen_instances(state: &State, report: &HeartReport) -> BTreeMap<InstanceId, O
         let mut what = ObservedState::from(instance);
         what.failure = what.failure.as_ref().map(bounded);
         what.unready = unready(state, instance);
+        what.is_overloaded = is_overloaded(state, report, instance.id);
         seen.insert(instance.id, what);
     }
     // If two instances claim a port, it belongs to the one that already had it, or else to the older one.
@@ -179,6 +181,11 @@ fn seen_instances(state: &State, report: &HeartReport) -> BTreeMap<InstanceId, O
 fn unready(state: &State, said: &InstanceReport) -> Option<String> {
     let reason = said.unready.as_ref()?;
     (state.protocol >= ProtocolVersion::SECOND).then(|| head(reason, MESSAGE_MAX_BYTES))
+}
+
+/// True if the heart reports an instance as overloaded, once every pacemaker supports that.
+fn is_overloaded(state: &State, report: &HeartReport, instance: InstanceId) -> bool {
+    state.protocol >= ProtocolVersion::THIRD && report.overloaded.contains(&instance)
 }
 
 impl Transition<'_> {
@@ -229,6 +236,7 @@ impl Transition<'_> {
         self.expose(id, exposure);
         if seen.state == InstanceState::Failed && knows_goal && wants_process {
             self.fail_job_of(&before, failure.as_ref());
+            self.cancel_moves_next_to(&before);
         }
         Ok(())
     }

@@ -191,7 +191,11 @@ fn next_move(
         DesiredInstance::Registered | DesiredInstance::Gone
             if instance.exposure == Exposure::In =>
         {
-            Some(Action::Withdraw {
+            let waits = wanted == DesiredInstance::Gone
+                && new_plan
+                    .state
+                    .waits_for_replacement(instance, new_plan.sightings);
+            (!waits).then_some(Action::Withdraw {
                 instance: id,
                 generation,
             })

@@ -56,6 +56,7 @@ impl Transition<'_> {
                 failure: None,
                 unreachable: None,
                 unready: None,
+                is_overloaded: false,
             },
             since: now,
             exposure: Exposure::Out,
@@ -64,6 +65,7 @@ impl Transition<'_> {
             draining_since: None,
             // Its heart was never told to start it, or is told now.
             quiet: goal == InstanceGoal::Registered,
+            is_moving: false,
         });
         placing.missing = placing.missing.saturating_sub(1);
         self.placing = Some(placing);

@@ -8,8 +8,8 @@
 //! - *Worn* instances have used up their restarts on their node, or routers cannot connect to them. They stay until
 //!   others serve in their place. At most [`SPARES_MAX`] extra instances are tried elsewhere, so that a program that
 //!   crashes everywhere is not installed on every node.
-//! - *Leaving* instances are on a node that is being drained. They stay until their replacements serve, or
-//!   indefinitely if no other node can take them.
+//! - *Leaving* instances are on a node that is being drained, or are being moved. They stay until their replacements
+//!   serve, or indefinitely if no other node can take them.
 //! - *Lost* instances stay until others serve in their place, because they may still serve.
 
 use common::application::InstanceTypeSpec;
@@ -63,7 +63,7 @@ impl<'a> RankedInstances<'a> {
         for instance in assigned {
             if instance.seen.state == InstanceState::Lost {
                 crew.lost.push(instance);
-            } else if state.is_draining(instance.node) {
+            } else if state.is_draining(instance.node) || instance.is_moving {
                 crew.leaving.push(instance);
             } else if may_wear && is_worn(instance) {
                 crew.worn.push(instance);

@@ -145,6 +145,7 @@ impl Transition<'_> {
             granted: granted.cloned(),
             deleted_applications: Vec::new(),
             deleted_directories: Vec::new(),
+            router_ports: None,
         };
         self.add_node_record(record);
         Ok(Outcome::Node(id))

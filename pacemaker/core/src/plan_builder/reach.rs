@@ -8,6 +8,8 @@
 //!   failure proves a lot.
 //! - A router that reaches no other machine, while others reach instances that it does not, is cut off itself. Nothing
 //!   is replaced because of it.
+//! - An instance whose queue of connections is full drops new ones, like a firewall. Its heart reports that, and it
+//!   stays: on another node, it would be just as slow.
 //! - An instance is replaced if more than half of the routers cannot connect to it, and there is a node that most can
 //!   reach, or about which nothing is known. From then on it is worn: it stays until others serve in its place.
 //! - Its node is avoided for a while ([`Sightings::avoided`]). So an instance does not move back and forth between two
@@ -52,6 +54,8 @@ pub(crate) struct Reachability<'a> {
     complaints: BTreeMap<InstanceId, BTreeSet<NodeId>>,
     /// Nodes that get no new instances if others can run them.
     avoided: BTreeSet<NodeId>,
+    /// Instances that drop connections because they are too slow.
+    overloaded: BTreeSet<InstanceId>,
     /// True while a live router has not reported to this leader.
     lacks_some: bool,
     /// Nodes whose heart alone is silent. Failed connections to them look like a machine that is off or restarting,
@@ -67,6 +71,11 @@ impl<'a> Reachability<'a> {
             return reach;
         }
         reach.avoided = sightings.avoided.keys().copied().collect();
+        let hearts = sightings.hearts.values();
+        reach.overloaded = hearts
+            .flat_map(|one| &one.report.overloaded)
+            .copied()
+            .collect();
         for router in state.live_routers() {
             let newest = sightings.routers.get(&router.node.id);
             // A report to an earlier leadership of this pacemaker may be an hour old.
@@ -87,7 +96,8 @@ impl<'a> Reachability<'a> {
             reach.routers.remove(router);
         }
         for (router, said) in &reach.routers {
-            for (instance, _) in said.iter().filter(|(_, is_reached)| !**is_reached) {
+            let failed = said.iter().filter(|(_, is_reached)| !**is_reached);
+            for (instance, _) in failed.filter(|(id, _)| !reach.overloaded.contains(id)) {
                 let complaints = reach.complaints.entry(*instance).or_default();
                 complaints.insert(*router);
             }
@@ -112,6 +122,7 @@ impl<'a> Reachability<'a> {
         let node_of = |instance: &InstanceId| state.instances.get(instance).map(|one| one.node);
         let mut elsewhere = said
             .iter()
+            .filter(|(instance, _)| !self.overloaded.contains(instance))
             .filter(|(instance, _)| node_of(instance).is_some_and(|node| node != router));
         let nodes: BTreeSet<NodeId> = elsewhere
             .clone()
@@ -227,10 +238,75 @@ impl Sightings {
 }
 
 impl State {
-    /// The instances that each router should check, because another router cannot connect to them, or because they
-    /// show where a replacement could go.
+    /// The instances that each router should check, because another router cannot connect to them, because they
+    /// show where a replacement could go, or because they replace a moving instance.
     #[must_use]
     pub fn questions_to_routers(
+        &self,
+        sightings: &Sightings,
+    ) -> BTreeMap<NodeId, BTreeSet<InstanceId>> {
+        let mut questions = self.questions_about_suspects(sightings);
+        let moving = self
+            .instances
+            .values()
+            .filter(|one| one.is_moving && is_routed(one));
+        for replacement in moving.filter_map(|one| self.replacement_of(one)) {
+            for router in self.live_routers() {
+                questions
+                    .entry(router.node.id)
+                    .or_default()
+                    .insert(replacement.id);
+            }
+        }
+        questions
+    }
+
+    /// The routed instance that is to replace a moving one: the newest of its type.
+    fn replacement_of(&self, moving: &Instance) -> Option<&Instance> {
+        let version = self
+            .applications
+            .get(&moving.application)?
+            .versions
+            .get(&moving.version)?;
+        let newer = self.instances_of(version).filter(|one| one.id > moving.id);
+        newer
+            .filter(|one| one.instance_type == moving.instance_type && is_routed(one))
+            .last()
+    }
+
+    /// True if a moving instance must keep its requests, because too few routers have confirmed that they can connect to
+    /// its replacement. The ports of a new machine may be closed.
+    pub(crate) fn waits_for_replacement(&self, instance: &Instance, sightings: &Sightings) -> bool {
+        let Some(replacement) = instance
+            .is_moving
+            .then(|| self.replacement_of(instance))
+            .flatten()
+        else {
+            return false;
+        };
+        let others = self
+            .live_routers()
+            .filter(|one| one.node.id != replacement.node);
+        let reports = others.map(|router| {
+            sightings
+                .routers
+                .get(&router.node.id)
+                .map(|one| &one.report)
+        });
+        // A router of the first protocol version cannot be asked.
+        let reports = reports
+            .filter(|report| report.is_none_or(|one| one.protocol >= ProtocolVersion::SECOND));
+        let said: Vec<bool> = reports
+            .map(|report| report.is_some_and(|one| one.reached.get(&replacement.id) == Some(&true)))
+            .collect();
+        said.iter()
+            .filter(|is_reached| **is_reached)
+            .count()
+            .saturating_mul(2)
+            < said.len()
+    }
+
+    fn questions_about_suspects(
         &self,
         sightings: &Sightings,
     ) -> BTreeMap<NodeId, BTreeSet<InstanceId>> {
@@ -247,6 +323,7 @@ impl State {
             .filter(|(_, is_reached)| !**is_reached)
             .map(|(instance, _)| *instance)
             .filter(|instance| self.instances.contains_key(instance))
+            .filter(|instance| !reach.overloaded.contains(instance))
             .take(SUSPECTS_MAX)
             .collect();
         let suspects = doubted.iter().filter_map(|id| self.instances.get(id));
@@ -308,5 +385,5 @@ fn representative(state: &State, node: NodeId) -> Option<&Instance> {
     instances
         .iter()
         .filter_map(|instance| state.instances.get(instance))
-        .find(|instance| is_routed(instance))
+        .find(|instance| is_routed(instance) && !instance.is_overloaded())
 }

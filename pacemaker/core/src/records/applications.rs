@@ -292,6 +292,13 @@ impl Application {
         self.origins.drain(..surplus);
     }
 
+    /// The contents of its backups and archived logs.
+    pub(crate) fn backup_contents(&self) -> impl Iterator<Item = &PackageReference> {
+        let services = self.backups.values();
+        let all = services.flat_map(|backups| backups.kept.iter().chain(backups.archive.files()));
+        all.map(|backup| &backup.content)
+    }
+
     /// The version that hostnames lead to.
     #[must_use]
     pub fn current_version(&self) -> Option<&Version> {
@@ -333,6 +340,12 @@ impl Version {
             .instance_types
             .iter()
             .find(|instance_type| instance_type.name == *name)
+    }
+
+    /// Its source and its built package, which may be the same.
+    pub(crate) fn packages(&self) -> impl Iterator<Item = &PackageReference> {
+        let all = std::iter::once(&self.source).chain(&self.package);
+        all.filter(|package| !package.is_nothing())
     }
 
     /// The path of its package for its processes, if it has a sandbox.
@@ -378,6 +391,10 @@ pub struct PackageRecord {
     /// whose role allows it anyway are not listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub uploaders: Vec<String>,
+    /// True if a version or a backup has used it since it was committed. So no deployment is waiting for it, and it can
+    /// be deleted as soon as nothing needs it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_used: bool,
 }
 
 /// A switchover from one version to another.

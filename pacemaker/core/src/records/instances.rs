@@ -48,6 +48,9 @@ pub struct Instance {
     /// True if no process is wanted and none can exist: its heart has confirmed this, or has been cut off for so long
     /// that it has stopped what is exclusive.
     pub quiet: bool,
+    /// True while a replacement starts on another node, for a better spread.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_moving: bool,
 }
 
 impl Instance {
@@ -65,6 +68,12 @@ impl Instance {
                 | InstanceState::Failed
                 | InstanceState::Lost => false,
             }
+    }
+
+    /// True if it runs, but is too slow for its load.
+    #[must_use]
+    pub fn is_overloaded(&self) -> bool {
+        self.seen.is_overloaded && self.seen.state == InstanceState::Running
     }
 
     /// True if its heart should keep a process of it running.
@@ -93,6 +102,9 @@ pub struct ObservedState {
     /// Why other instances should get the requests although it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unready: Option<String>,
+    /// True while connections arrive faster than it accepts them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_overloaded: bool,
 }
 
 impl From<&InstanceReport> for ObservedState {
@@ -105,6 +117,7 @@ impl From<&InstanceReport> for ObservedState {
             failure: report.failure.clone(),
             unreachable: None,
             unready: report.unready.clone(),
+            is_overloaded: false,
         }
     }
 }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use common::id::{ApplicationId, Generation, InstanceId, JobId, NodeId};
 use common::node::{Node, NodeState, Role};
+use common::public_url::RouterPorts;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +49,9 @@ pub struct NodeRecord {
     /// The last directories of services that were deleted here.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deleted_directories: Vec<(ApplicationId, String)>,
+    /// The public ports that its router has reported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub router_ports: Option<RouterPorts>,
 }
 
 impl NodeRecord {

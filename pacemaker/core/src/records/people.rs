@@ -11,6 +11,9 @@ use common::secret::Secret;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+/// The author of changes that the cluster makes by itself.
+pub const PLATFORM: &str = "paasmaker";
+
 /// A part of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Scope {

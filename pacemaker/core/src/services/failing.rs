@@ -1,10 +1,13 @@
-//! Failed and overdue backups.
+//! Failed, overdue and unproven backups.
 
 use common::api::services::{BackupPlan, FailingBackup, OrderView};
 use common::id::ApplicationId;
+use common::protocol::ProtocolVersion;
 use common::time::Timestamp;
 use common::workspace::DEFAULT_WORKSPACE;
 
+use crate::nodes::workspace_flag;
+use crate::records::applications::Application;
 use crate::records::backups::Backups;
 use crate::state::State;
 
@@ -42,9 +45,33 @@ impl State {
             let failing = self.failing_backups(application.id, now).into_iter();
             let failing = failing.map(move |one| one.in_words(&typed, now));
             let problems = failing.chain(application.problems_of_archives(now));
+            let problems = problems.chain(self.unproven_backups(application, now));
             problems.map(|problem| format!("{}: {problem}", application.name))
         });
         all.collect()
+    }
+
+    /// The services that should have backups, but none that a test has restored. Failures are reported on their own.
+    fn unproven_backups(&self, application: &Application, now: Timestamp) -> Vec<String> {
+        let is_tested = self.protocol >= ProtocolVersion::THIRD && application.current.is_some();
+        let services = application.services.iter().filter(|_| is_tested);
+        let unproven = services.filter_map(|service| {
+            let name = &service.name;
+            let plan = self.schedule_of(application, name)?;
+            let backups = application.backups.get(name);
+            let is_known = backups.is_some_and(|backups| {
+                backups.proven.is_some() || backups.trouble(Some(plan), now).is_some()
+            });
+            (!is_known).then(|| {
+                let workspace = self.workspaces.get(&application.workspace);
+                let flag = workspace.map(|one| workspace_flag(&one.stub)).unwrap_or_default();
+                format!(
+                    "`{name}` has no proven backup yet: `pm service backup {} {name}{flag}` makes one, which is then restored in a test.",
+                    application.name
+                )
+            })
+        });
+        unproven.collect()
     }
 }
 

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::id::{ApplicationId, NodeId};
+use common::protocol::ProtocolVersion;
 
 use super::{InstanceBefore, Transition};
+use crate::records::applications::Version;
 
 impl Transition<'_> {
     /// Settles jobs, and updates the generations of everything that has really changed.
@@ -13,6 +15,7 @@ impl Transition<'_> {
         for application in applications {
             self.settle(application);
         }
+        self.mark_used_packages();
         self.finish_applications();
         self.finish_nodes();
         let index = self.ctx.index;
@@ -24,6 +27,26 @@ impl Transition<'_> {
             }
         }
         self.state.applied = index;
+    }
+
+    /// Marks the packages of changed applications as used.
+    fn mark_used_packages(&mut self) {
+        let state = &mut *self.state;
+        if state.protocol < ProtocolVersion::THIRD {
+            return;
+        }
+        for application in self
+            .rewritten
+            .iter()
+            .filter_map(|id| state.applications.get(id))
+        {
+            let packages = application.versions.values().flat_map(Version::packages);
+            for package in packages.chain(application.backup_contents()) {
+                if let Some(record) = state.packages.get_mut(&package.digest) {
+                    record.was_used = true;
+                }
+            }
+        }
     }
 
     /// Updates the routes, which depend on applications and their exposed instances.

@@ -29,6 +29,7 @@ mod services;
 mod settings;
 mod shared_directories;
 mod shutdowns;
+mod spread;
 mod switchovers;
 mod upgrades;
 mod workers;

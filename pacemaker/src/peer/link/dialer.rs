@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Connection, Event, Lane, Shared, State};
 use crate::peer::connect::{
-    self, ConnectError, Credentials, Hello, MEMBER_REMOVED, RELEASE_TOO_OLD,
+    self, ConnectError, Credentials, Hello, MEMBER_REMOVED, RELEASE_TOO_OLD, is_expiry,
 };
 use crate::peer::frame;
 use crate::peer::group::PeerAddress;
@@ -49,6 +49,8 @@ pub(super) struct Dialer {
     pub(super) lost: Option<Instant>,
     /// True if the peer has just said that this pacemaker can no longer take part.
     pub(super) is_shut_out: bool,
+    /// True once the log says that the clocks differ, until the next connection.
+    pub(super) has_blamed_clocks: bool,
 }
 
 impl Dialer {
@@ -66,6 +68,8 @@ impl Dialer {
             match self.attempt(&at).await {
                 Ok((stream, hello)) => {
                     backoff.reset();
+                    self.has_blamed_clocks = false;
+                    self.shared.answered.send_replace(Instant::now());
                     self.tell(Event::Up(self.shared.target));
                     let reason = tokio::select! {
                         reason = self.drive(stream, hello) => reason,
@@ -135,6 +139,12 @@ impl Dialer {
     /// Notes what a failed attempt says about the peer, and about this pacemaker.
     fn learn(&mut self, error: &ConnectError) {
         self.is_shut_out = false;
+        if is_expiry(&error_chain(error)) && !std::mem::replace(&mut self.has_blamed_clocks, true) {
+            tracing::error!(
+                peer = self.shared.target,
+                "could not connect to a pacemaker, because a certificate counts as expired: compare the clocks of both machines with `date`"
+            );
+        }
         match error {
             ConnectError::NobodyListens => {
                 // The peer's process has ended, not just a connection.
@@ -214,6 +224,7 @@ impl Dialer {
             let count = heard.load(Ordering::Relaxed);
             if count != last.0 {
                 last = (count, Instant::now());
+                self.shared.answered.send_replace(last.1);
             } else if self.shared.lane == Lane::Quick && last.1.elapsed() > SILENCE_MAX {
                 return;
             }

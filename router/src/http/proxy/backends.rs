@@ -245,7 +245,11 @@ pub(super) async fn connect(
         Err(_elapsed) => {
             backend.reach.fail(begun, false);
             eject(worker, backend);
-            return Err(Refusal::BackendUnreachable);
+            return Err(if backend.is_overloaded() {
+                Refusal::BackendOverloaded
+            } else {
+                Refusal::BackendUnreachable
+            });
         }
     };
     backend.reach.clear();
@@ -265,6 +269,9 @@ pub(super) async fn connect(
 /// overloaded.
 pub(super) async fn has_vanished(worker: &Rc<Worker>, backend: &Arc<Backend>) -> bool {
     use rustix::io::Errno;
+    if backend.is_overloaded() {
+        return false;
+    }
     let gone = [Errno::TIMEDOUT, Errno::HOSTUNREACH, Errno::NETUNREACH];
     let begun = Instant::now();
     let was_doubted = backend.is_leaving() || worker.pool.is_ejected(backend);
@@ -279,7 +286,7 @@ pub(super) async fn has_vanished(worker: &Rc<Worker>, backend: &Arc<Backend>) ->
         backend.reach.fail(begun, false);
         eject(worker, backend);
     }
-    has_vanished && (was_doubted || backend.reach.is_out())
+    has_vanished && !backend.is_overloaded() && (was_doubted || backend.reach.is_out())
 }
 
 fn eject(worker: &Rc<Worker>, backend: &Arc<Backend>) {

@@ -174,7 +174,10 @@ fn causes(view: &ApplicationView) -> Vec<Markup> {
     let instances = instances.flat_map(|one| one.instances.iter().map(move |it| (one, it)));
     let failed = instances.filter_map(|(one, it)| {
         let failure = it.failure.as_ref().map(|failure| &failure.message);
-        let why = it.unready.as_ref().or(failure)?;
+        let slow = it
+            .is_overloaded
+            .then_some("it is too slow for its load: scale it");
+        let why = slow.or(it.unready.as_ref().or(failure).map(String::as_str))?;
         Some(html! { (one.name) "." (it.id) ": " (sentence(why)) })
     });
     let crons = view.failing_crons.iter().map(|cron| {
@@ -338,7 +341,7 @@ fn instance_type(
 
 fn row(shown: &ApplicationPage, instance: &InstanceView, uses: Option<&Point>) -> Markup {
     let tone = match instance.state {
-        InstanceState::Running if instance.unready.is_some() => Tone::Odd,
+        InstanceState::Running if instance.unready.is_some() || instance.is_overloaded => Tone::Odd,
         InstanceState::Running => Tone::Good,
         InstanceState::Failed | InstanceState::Lost => Tone::Bad,
         InstanceState::Registered | InstanceState::Stopped => Tone::Off,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use common::assignment::{
     AssignedInstance, Assignment, BuildReport, BuildState, FENCE_GRACE, HeartReport,
-    InstanceReport, Report,
+    InstanceReport, Report, Usage,
 };
 use common::id::{Generation, InstanceId, JobId, NodeId};
 use common::instance::{Failure, FailureCode, InstanceGoal, InstanceState};
@@ -142,7 +142,7 @@ impl Heart {
                     restarts: process.restarts,
                     failure: process.failure.clone(),
                     unready: None,
-                    usage: None,
+                    usage: process.is_alive.then(Usage::default),
                 })
                 .collect(),
             builds: self

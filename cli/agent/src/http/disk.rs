@@ -1,0 +1,119 @@
+//! The routes where pacemakers check this node's disk, and measure what takes its space.
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::routing::get;
+use axum::{Json, Router};
+use common::api::disks::{CHECK, DiskCheck, DiskMeasurement, DiskPart, OF_NODE, SLOW_WRITE};
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
+
+/// The file that a check writes, in the data directory.
+const CHECK_FILE: &str = "disk-check";
+/// A measurement is reused for this many times as long as it took. So walking millions of files does not keep the disk
+/// busy, and a pacemaker that gave up waiting gets the result when it asks again.
+const REUSE_FACTOR: u32 = 10;
+/// The unit of `st_blocks`.
+const BLOCK: u64 = 512;
+
+/// The state of the routes.
+struct DiskRoutes {
+    data: PathBuf,
+    /// Held during a write, so that a disk that hangs blocks only one thread.
+    writing: Arc<Mutex<()>>,
+    /// The last measurement, and until when it is reused.
+    measured: Arc<Mutex<Option<(Instant, DiskMeasurement)>>>,
+}
+
+/// The routes for this data directory.
+pub(super) fn routes(data: PathBuf) -> Router {
+    let state = DiskRoutes {
+        data,
+        writing: Arc::default(),
+        measured: Arc::default(),
+    };
+    Router::new()
+        .route(CHECK.path, get(check))
+        .route(OF_NODE.path, get(usage))
+        .with_state(Arc::new(state))
+}
+
+async fn check(State(disk): State<Arc<DiskRoutes>>) -> Json<DiskCheck> {
+    let file = disk.data.join(CHECK_FILE);
+    let written = async {
+        let turn = Arc::clone(&disk.writing).lock_owned().await;
+        spawn_blocking(move || {
+            // A full disk is reported by its fill.
+            if let Err(error) = write_and_flush(&file) {
+                tracing::debug!(%error, "could not write to the disk for a check");
+            }
+            drop(turn);
+        })
+        .await
+    };
+    Json(DiskCheck {
+        is_slow: tokio::time::timeout(SLOW_WRITE.duration(), written)
+            .await
+            .is_err(),
+        fill: heart::disk_fill(&disk.data),
+    })
+}
+
+fn write_and_flush(path: &Path) -> io::Result<()> {
+    let mut options = fs::File::options();
+    let mut file = options
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(path)?;
+    file.write_all(b"written by `pm cluster status`\n")?;
+    file.sync_data()
+}
+
+async fn usage(State(disk): State<Arc<DiskRoutes>>) -> Result<Json<DiskMeasurement>, StatusCode> {
+    let mut last = Arc::clone(&disk.measured).lock_owned().await;
+    let measuring = spawn_blocking(move || {
+        let began = Instant::now();
+        let (until, measured) = last
+            .take()
+            .filter(|(until, _)| began < *until)
+            .unwrap_or_else(|| {
+                let measured = measure(&disk.data);
+                (began + began.elapsed() * REUSE_FACTOR, measured)
+            });
+        *last = Some((until, measured.clone()));
+        measured
+    });
+    measuring.await.map(Json).map_err(|error| {
+        tracing::error!(%error, "could not measure the data directory");
+        StatusCode::INTERNAL_SERVER_ERROR
+    })
+}
+
+fn measure(data: &Path) -> DiskMeasurement {
+    let mut parts = heart::disk_parts(&data.join("heart"));
+    // A node without a pacemaker has no such directory.
+    let entries = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
+    let shards = entries(data.join("pacemaker/packages"));
+    parts.extend(
+        shards
+            .flat_map(|shard| entries(shard.path()))
+            .filter_map(|file| {
+                let digest = file.file_name().to_str()?.parse().ok()?;
+                let bytes = file.metadata().ok()?.blocks().saturating_mul(BLOCK);
+                Some((DiskPart::Package(digest), bytes))
+            }),
+    );
+    DiskMeasurement {
+        fill: heart::disk_fill(data),
+        total: heart::directory_size(data),
+        parts,
+    }
+}

@@ -1,0 +1,153 @@
+//! The disks of nodes: how fast they are, and what takes their space.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{Endpoint, Json, NoQuery};
+use crate::digest::Digest;
+use crate::id::{ApplicationId, ApplicationName, InstanceId, NodeId, VersionId, WorkspaceStub};
+use crate::time::Span;
+
+/// Show what takes disk space, by node and application.
+pub const USAGE: Endpoint<(), NoQuery, (), Json<Vec<NodeDisk>>> = Endpoint::get(
+    "/v1/cluster/disks",
+    "measure the disks",
+    "Show what takes disk space, by node and application",
+);
+
+/// Measure the data directory of one node, which serves this itself.
+pub const OF_NODE: Endpoint<(), NoQuery, (), Json<DiskMeasurement>> = Endpoint::get(
+    "/v1/node/disk",
+    "measure the disk of a node",
+    "Measure the data directory of a node",
+);
+
+/// Write a small file to the disk of one node, which serves this itself.
+pub const CHECK: Endpoint<(), NoQuery, (), Json<DiskCheck>> = Endpoint::get(
+    "/v1/node/disk/check",
+    "check the disk of a node",
+    "Check how fast the disk of a node is",
+);
+
+/// A disk that needs longer to write and flush a small file is too slow. A busy hard disk needs a fifth of this.
+pub const SLOW_WRITE: Span = Span(1_500);
+/// On a disk that is fuller, in percent, old packages are deleted.
+pub const CROWDED_PERCENT: u64 = 80;
+
+/// The used and free bytes of a disk. Space that is reserved for root counts as neither, as in `df`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DiskFill {
+    /// Bytes in use.
+    pub used: u64,
+    /// Bytes that can still be written.
+    pub free: u64,
+}
+
+impl DiskFill {
+    /// How full the disk is, in percent.
+    #[must_use]
+    pub fn percent(self) -> u64 {
+        let size = self.used.saturating_add(self.free);
+        self.used.saturating_mul(100).checked_div(size).unwrap_or(0)
+    }
+
+    /// The bytes beyond [`CROWDED_PERCENT`].
+    #[must_use]
+    pub fn excess(self) -> u64 {
+        let size = self.used.saturating_add(self.free);
+        let allowed = (size / 100).saturating_mul(CROWDED_PERCENT);
+        self.used.saturating_sub(allowed)
+    }
+}
+
+/// The result of writing a small file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DiskCheck {
+    /// True if it took longer than [`SLOW_WRITE`].
+    pub is_slow: bool,
+    /// How full the disk is.
+    pub fill: DiskFill,
+}
+
+/// The content of a node's data directory.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DiskMeasurement {
+    /// How full the disk is.
+    pub fill: DiskFill,
+    /// The bytes of the whole directory.
+    pub total: u64,
+    /// The bytes of the parts that may belong to an application.
+    pub parts: Vec<(DiskPart, u64)>,
+}
+
+/// A part of a data directory, as its node knows it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum DiskPart {
+    /// The directories and databases of an application.
+    Data(ApplicationId),
+    /// The cache of an application's builds.
+    Cache(ApplicationId),
+    /// The logs of an application's removed instances.
+    OldLogs(ApplicationId),
+    /// The log of an instance.
+    Log(InstanceId),
+    /// The other files of an instance.
+    Files(InstanceId),
+    /// The files that the instances of a version share.
+    Tree(VersionId),
+    /// A package or a backup.
+    Package(Digest),
+}
+
+/// The use of one node's disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NodeDisk {
+    /// The node.
+    pub node: NodeId,
+    /// Its name.
+    pub name: String,
+    /// Why it could not be measured. The figures are zero then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+    /// How full the disk is, including other programs' files.
+    pub fill: DiskFill,
+    /// The applications, the largest first.
+    pub applications: Vec<ApplicationDisk>,
+    /// The other bytes of the data directory: the replicated log, statistics, the agent's logs, unused packages.
+    pub platform: u64,
+}
+
+/// The bytes of one application on one node, including those of its managed servers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ApplicationDisk {
+    /// Its workspace.
+    pub workspace: WorkspaceStub,
+    /// Its name.
+    pub name: ApplicationName,
+    /// Directories and databases, with what restores have replaced.
+    pub data: u64,
+    /// Backups and archived logs of databases.
+    pub backups: u64,
+    /// Packages, packed and unpacked, and what instances have written next to them.
+    pub versions: u64,
+    /// Logs.
+    pub logs: u64,
+    /// The cache of builds.
+    pub cache: u64,
+}
+
+impl ApplicationDisk {
+    /// All its bytes.
+    #[must_use]
+    pub fn total(&self) -> u64 {
+        let parts = [
+            self.data,
+            self.backups,
+            self.versions,
+            self.logs,
+            self.cache,
+        ];
+        parts.into_iter().fold(0, u64::saturating_add)
+    }
+}

@@ -1,0 +1,65 @@
+//! A wrong clock and a slow disk for a single machine.
+//!
+//! There is no namespace for the wall clock, so a small preloaded library changes the time that the agent sees. It also
+//! delays `fsync`.
+
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+
+/// The source of that library.
+const SOURCE: &str = include_str!("preloaded.c");
+
+/// A fault, as the offset of its number of seconds in the library's file.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Fault {
+    /// The clock is ahead.
+    Clock = 0,
+    /// Each flush takes longer.
+    Flush = 8,
+}
+
+/// The library of one machine.
+#[derive(Debug)]
+pub(super) struct Preloaded {
+    library: PathBuf,
+    /// The file with the seconds of each fault.
+    faults: PathBuf,
+}
+
+impl Preloaded {
+    /// Builds the library, without any fault.
+    pub(super) fn make(directory: &Path) -> Result<Self> {
+        let (source, library) = (
+            directory.join("preloaded.c"),
+            directory.join("preloaded.so"),
+        );
+        std::fs::write(&source, SOURCE).context("writing the source of a library")?;
+        let built = Command::new("cc")
+            .args(["-shared", "-fPIC", "-O1", "-o"])
+            .args([&library, &source])
+            .output()
+            .context("building a library")?;
+        let said = String::from_utf8_lossy(&built.stderr);
+        ensure!(built.status.success(), "building a library: {said}");
+        let faults = directory.join("faults");
+        std::fs::write(&faults, [0; 16]).context("creating the file of faults")?;
+        Ok(Self { library, faults })
+    }
+
+    /// Sets a fault, even for a running agent.
+    pub(super) fn set(&self, fault: Fault, seconds: i64) -> Result<()> {
+        let file = std::fs::File::options().write(true).open(&self.faults);
+        file.and_then(|file| file.write_all_at(&seconds.to_le_bytes(), fault as u64))
+            .context("setting a fault")
+    }
+
+    /// Makes a command and its child processes use this library.
+    pub(super) fn show_to(&self, command: &mut Command) {
+        command
+            .env("LD_PRELOAD", &self.library)
+            .env("PM_TEST_FAULTS", &self.faults);
+    }
+}

@@ -1,0 +1,136 @@
+//! Faults that look like others, or like none: a slow application, a bad cable, slow disks, a clock that is days off.
+
+use anyhow::{Context as _, Result, ensure};
+use integration::{NamespaceCluster, TestApp, eventually};
+
+use super::{THREE, places, servers};
+
+/// Longer than routers take to call a silent instance unreachable, and the leader to replace it.
+const OVERLOAD_SECONDS: u32 = 12;
+const TWO_DAYS: i64 = 2 * 24 * 3_600;
+
+#[tokio::test]
+async fn a_slow_application_is_called_slow_and_stays_where_it_is() -> Result<()> {
+    let roles = ["pacemaker", "heart,router", "heart,router"];
+    let Some(cluster) = NamespaceCluster::start(&roles).await? else {
+        return Ok(());
+    };
+    let application = TestApp::slow_server("web")?;
+    let deployed = cluster
+        .pm(&["deploy", application.argument()?])
+        .await?
+        .success()?;
+    cluster.answers_through(&[2, 3], "web").await?;
+    // The pacemaker is configured with another port than the routers.
+    let url = format!("http://{}:4253", cluster.host("web"));
+    ensure!(deployed.stdout.contains(&url), "{}", deployed.stdout);
+    let told = cluster.get(2, "web", "/").await?.text();
+    ensure!(told.starts_with(&url), "{told}");
+    let before = places(&cluster).await?;
+    let home = cluster.machine_of(cluster.instances("web").await?[0].node)?;
+
+    let explained = async {
+        cluster
+            .reports(
+                1,
+                &["too slow for its load: scale it", "`pm scale web web=2`"],
+            )
+            .await?;
+        for verb in ["status", "why"] {
+            let said = cluster.pm(&[verb, "web"]).await?.success()?.stdout;
+            ensure!(said.contains("too slow for its load: scale it"), "{said}");
+        }
+        anyhow::Ok(())
+    };
+    let (responses, ()) = tokio::try_join!(
+        cluster.overload(5 - home, "web", OVERLOAD_SECONDS),
+        explained
+    )?;
+
+    let refused: Vec<_> = responses
+        .iter()
+        .filter(|response| response.status != 200)
+        .collect();
+    println!(
+        "{} of {} requests were refused",
+        refused.len(),
+        responses.len()
+    );
+    ensure!(!refused.is_empty(), "the application was not overloaded");
+    for response in refused {
+        ensure!(
+            response.text().contains("too slow for its load"),
+            "{response:?}"
+        );
+    }
+    ensure!(before == places(&cluster).await?, "it was moved");
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_bad_cable_a_wrong_clock_and_slow_disks_are_named_with_their_remedies() -> Result<()> {
+    let Some(mut cluster) = NamespaceCluster::start_with_clocks(&THREE).await? else {
+        return Ok(());
+    };
+    cluster.deploy(&servers(3)?).await?;
+    cluster.answers_through(&[1, 2, 3], "web").await?;
+    let leader = cluster.leader().await?;
+    let faulty = cluster.pacemakers_but(&[leader])[0];
+    let name = format!("node {} (machine-{faulty})", cluster.node(faulty)?);
+    let load = cluster.load(leader, "web", 1);
+
+    cluster.network.lose_packets(faulty, 20)?;
+    for observer in [leader, faulty] {
+        let between = format!("loses packets between {name} and");
+        cluster
+            .reports(observer, &[&between, "check the cable"])
+            .await?;
+    }
+    cluster.network.heal()?;
+
+    // Connections that are open do not mind the clock, so the agent has to make new ones.
+    cluster.end_agent(faulty).await?;
+    cluster.set_clock(faulty, TWO_DAYS)?;
+    cluster.start_agent(faulty)?;
+    cluster
+        .reports(
+            leader,
+            &[&format!("clock of {name} is 2 days ahead"), "timedatectl"],
+        )
+        .await?;
+    eventually("its own log names the clock", || async {
+        let log = std::fs::read_to_string(cluster.data(faulty).join("pm.log")).ok()?;
+        log.contains("compare the clocks").then_some(())
+    })
+    .await?;
+    cluster.set_clock(faulty, 0)?;
+    cluster
+        .all_is_well()
+        .await
+        .context("after the clock was set")?;
+    load.stop().await.all_answered()?;
+
+    let leader = cluster.leader().await?;
+    let others = cluster.pacemakers_but(&[leader]);
+    for machine in &others {
+        cluster.slow_down_flushes(*machine, 2)?;
+    }
+    let disk = format!("disk of node {} ", cluster.node(others[0])?);
+    cluster
+        .reports(leader, &[&disk, "for a write", "iostat"])
+        .await?;
+    cluster.kill_agent(leader)?;
+    cluster
+        .reports(
+            others[0],
+            &["No pacemaker leads", "disks record votes too slowly"],
+        )
+        .await?;
+    for machine in &others {
+        cluster.slow_down_flushes(*machine, 0)?;
+    }
+    cluster.leader_among(&others).await?;
+    cluster.passed();
+    Ok(())
+}

@@ -1,0 +1,92 @@
+//! Instances spread out again after an incident, and move to a new machine on request.
+
+use anyhow::{Result, ensure};
+use common::api::moves::{InstanceMove, NodeLoss};
+use integration::{NamespaceCluster, TestApp};
+
+use super::{places, servers};
+
+const SERVING: &str = "heart,router";
+
+#[tokio::test]
+async fn instances_spread_out_after_an_incident_and_to_a_new_machine_without_a_lost_request()
+-> Result<()> {
+    let roles = ["pacemaker,router", SERVING, SERVING];
+    let Some(mut cluster) = NamespaceCluster::start_with_room(&roles, 1).await? else {
+        return Ok(());
+    };
+    cluster.deploy(&servers(3)?).await?;
+    let mut single = TestApp::server("single", "body")?;
+    single.set("/instances/0/exclusive", true.into())?;
+    cluster.answers_through(&[1], "web").await?;
+    let load = cluster.load(1, "web", 2);
+
+    cluster
+        .pm(&["node", "drain", "machine-3"])
+        .await?
+        .success()?;
+    cluster.deploy(&single).await?;
+    cluster
+        .pm(&["node", "undrain", "machine-3"])
+        .await?
+        .success()?;
+
+    cluster
+        .reports(1, &["all its 3 instances on", "`pm cluster rebalance`"])
+        .await?;
+    let said = cluster
+        .pm(&["what-if", "lose", "machine-2"])
+        .await?
+        .success()?
+        .stdout;
+    ensure!(
+        said.contains("Type `web` of `web` would be down until"),
+        "{said}"
+    );
+    let loss = cluster
+        .pm(&["what-if", "lose", "1", "--format", "json"])
+        .await?;
+    let loss: NodeLoss = loss.success()?.json()?;
+    ensure!(
+        loss.stops[0].starts_with("Nothing could be changed"),
+        "{loss:?}"
+    );
+    cluster.runs_on("web", 2).await?;
+    cluster.all_is_well().await?;
+
+    let token = cluster.make_token(SERVING).await?;
+    cluster.join(4, SERVING, &token)?;
+    cluster.all_take_part().await?;
+    cluster.is_heard(4).await?;
+    let before = places(&cluster).await?;
+    let planned = cluster
+        .pm(&["cluster", "rebalance", "--dry-run", "--format", "json"])
+        .await?;
+    let planned: Vec<InstanceMove> = planned.success()?.json()?;
+    ensure!(
+        planned.len() == 1 && planned[0].to == cluster.node(4)?,
+        "{planned:?}"
+    );
+    ensure!(
+        before == places(&cluster).await?,
+        "a dry run has moved something"
+    );
+    cluster.pm(&["cluster", "rebalance"]).await?.success()?;
+
+    cluster.runs_on("web", 3).await?;
+    let said = cluster
+        .pm(&["cluster", "rebalance"])
+        .await?
+        .success()?
+        .stdout;
+    ensure!(said == "Nothing to move.\n", "{said}");
+    ensure!(cluster.instances("single").await?[0].node == cluster.node(2)?);
+    let audit = cluster.pm(&["audit"]).await?.success()?.stdout;
+    ensure!(audit.matches("moved instance").count() == 2, "{audit}");
+    // The machine that had everything can be lost now.
+    cluster.cut_power(&[2])?;
+    cluster.runs_exactly("web", 3, &[2]).await?;
+    load.stop().await.all_answered()?;
+    cluster.passed();
+    Ok(())
+}

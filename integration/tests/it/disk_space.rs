@@ -1,0 +1,166 @@
+//! Disk space can be seen and freed: by deleting an application, by old versions, and by rows on a full disk.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, ensure};
+use common::api::disks::NodeDisk;
+use integration::{DevProcess, PmOutput, TestApp, eventually};
+use nix::sys::signal::Signal;
+
+use crate::databases::{POSTGRES, application, servers};
+use crate::full_disk::SmallDisk;
+use crate::support::{body, deploy};
+
+const MEGABYTE: u64 = 1_000_000;
+
+/// A development cluster whose data is on a disk of its own; none without root. The disk comes first, so that it is
+/// unmounted only after the cluster's processes were stopped.
+async fn on_disk(size: &str) -> Result<Option<(SmallDisk, DevProcess)>> {
+    let mut dev = DevProcess::start().await?;
+    dev.end_by(Signal::SIGTERM).await?;
+    let Some(disk) = SmallDisk::replace(&dev.data(), size)? else {
+        dev.passed();
+        return Ok(None);
+    };
+    dev.spawn()?;
+    dev.ready().await?;
+    Ok(Some((disk, dev)))
+}
+
+/// Deploys a site with two megabytes that cannot be compressed.
+async fn deploy_noise(dev: &DevProcess, name: &str, text: &str) -> Result<()> {
+    let site = TestApp::site(name, text)?;
+    let mut noise = std::io::Read::take(std::fs::File::open("/dev/urandom")?, 2 * MEGABYTE);
+    std::io::copy(
+        &mut noise,
+        &mut std::fs::File::create(site.path().join("site/noise"))?,
+    )?;
+    deploy(dev, &site).await.map(drop)
+}
+
+async fn measure(dev: &DevProcess) -> Result<NodeDisk> {
+    let output = dev.pm(&["cluster", "disk", "--format", "json"]).await?;
+    let mut disks: Vec<NodeDisk> = output.success()?.json()?;
+    disks.pop().context("there is a node")
+}
+
+#[tokio::test]
+async fn deleted_applications_and_old_versions_free_a_crowded_disk() -> Result<()> {
+    let Some((disk, mut dev)) = on_disk("size=400m").await? else {
+        return Ok(());
+    };
+    for text in ["one", "two", "three", "four"] {
+        deploy_noise(&dev, "shop", text).await?;
+    }
+    deploy_noise(&dev, "blog", "one").await?;
+    let before = measure(&dev).await?;
+    let names: Vec<&str> = before
+        .applications
+        .iter()
+        .map(|one| one.name.as_str())
+        .collect();
+    ensure!(names == ["shop", "blog"], "{before:?}");
+    ensure!(
+        before.applications[0].versions >= 8 * MEGABYTE,
+        "{before:?}"
+    );
+    let said = dev.pm(&["cluster", "disk"]).await?.success()?.stdout;
+    ensure!(said.contains("% full") && said.contains("shop"), "{said}");
+    let entries = |directory: PathBuf| std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let stored = || {
+        entries(dev.data().join("pacemaker/packages"))
+            .flat_map(|shard| entries(shard.path()))
+            .count()
+    };
+    let unpacked = || {
+        entries(dev.data().join("heart/packages"))
+            .filter(|one| one.file_name() != "partial")
+            .count()
+    };
+    ensure!((stored(), unpacked()) == (5, 5));
+
+    for version in ["1", "2"] {
+        dev.pm(&["version", "deregister", "shop", version])
+            .await?
+            .success()?;
+    }
+    dev.pm(&["delete", "blog", "--yes"]).await?.success()?;
+    let ballast = usize::try_from(before.fill.free - 45 * MEGABYTE)?;
+    std::fs::write(disk.ballast(), vec![0; ballast])?;
+
+    eventually("two packages are left", || async {
+        ((stored(), unpacked()) == (2, 2)).then_some(())
+    })
+    .await?;
+    let audit = dev.pm(&["audit"]).await?.success()?.stdout;
+    ensure!(audit.contains("dropped version 1"), "{audit}");
+    dev.pm(&["rollback", "shop"]).await?.success()?;
+    ensure!(body(&dev, "shop").await? == "three");
+    dev.end_by(Signal::SIGINT).await?;
+    drop(disk);
+    dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn rows_and_services_can_be_deleted_on_a_full_disk() -> Result<()> {
+    if !servers::has_postgres()? {
+        return Ok(());
+    }
+    let Some((disk, mut dev)) = on_disk("size=200m").await? else {
+        return Ok(());
+    };
+    deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
+    let shell = async |statement: &str| {
+        let output =
+            PmOutput::with_input(&dev.config_home(), &["service", "shell", "shop"], statement)
+                .await?;
+        anyhow::Ok(output.success()?.stdout)
+    };
+    shell("CREATE TABLE notes AS SELECT md5(a::text) FROM generate_series(1, 100000) a;").await?;
+    let said = dev.pm(&["cluster", "status"]).await?.answered()?.stdout;
+    ensure!(
+        said.contains("has no proven backup yet: `pm service backup shop"),
+        "{said}"
+    );
+    dev.pm(&["service", "backup", "shop"]).await?.success()?;
+    eventually("the backup is proven", || async {
+        (dev.pm(&["cluster", "status"])
+            .await
+            .ok()?
+            .stdout
+            .find("proven")
+            .is_none())
+        .then_some(())
+    })
+    .await?;
+    let before = measure(&dev).await?;
+    let shop = &before.applications[0];
+    ensure!(
+        shop.data > 5 * MEGABYTE && shop.backups > MEGABYTE,
+        "{before:?}"
+    );
+
+    std::fs::File::create(disk.ballast())?;
+    disk.fill()?;
+
+    let refused = dev.pm(&["workspace", "create", "other"]).await?.failure()?;
+    ensure!(refused.stderr.contains("disk"), "{}", refused.stderr);
+    let said = shell("DROP TABLE notes;").await?;
+    ensure!(said.contains("DROP TABLE"), "{said}");
+    dev.pm(&["delete", "shop", "--yes", "--no-backup"])
+        .await?
+        .success()?;
+    eventually("changes are accepted again", || async {
+        dev.pm(&["workspace", "create", "other"])
+            .await
+            .ok()?
+            .success()
+            .ok()
+    })
+    .await?;
+    dev.end_by(Signal::SIGINT).await?;
+    drop(disk);
+    dev.passed();
+    Ok(())
+}

@@ -1,0 +1,115 @@
+//! Attributes the parts of the nodes' data directories to applications.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use common::api::disks::{ApplicationDisk, DiskMeasurement, DiskPart, NodeDisk};
+use common::digest::Digest;
+use common::id::{ApplicationId, VersionId};
+use common::node::Node;
+
+use crate::state::State;
+
+/// A column of [`ApplicationDisk`].
+type Column = fn(&mut ApplicationDisk) -> &mut u64;
+
+/// The applications of packages and versions. A package that several share counts for one of them.
+#[derive(Default)]
+struct Owners<'a> {
+    packages: BTreeMap<&'a Digest, (ApplicationId, Column)>,
+    versions: BTreeMap<VersionId, ApplicationId>,
+}
+
+impl State {
+    /// The use of each node's disk by application, from its measurement or the reason why there is none.
+    #[must_use]
+    pub fn disks(&self, measured: Vec<(Node, Result<DiskMeasurement, String>)>) -> Vec<NodeDisk> {
+        let owners = self.owners();
+        let disks = measured.into_iter().map(|(node, measured)| {
+            let failure = measured.as_ref().err().cloned();
+            let measured = measured.unwrap_or_default();
+            let applications = self.by_application(&owners, &measured);
+            let totals = applications.iter().map(ApplicationDisk::total);
+            NodeDisk {
+                node: node.id,
+                name: node.description.name,
+                failure,
+                fill: measured.fill,
+                platform: totals.fold(measured.total, u64::saturating_sub),
+                applications,
+            }
+        });
+        disks.collect()
+    }
+
+    fn owners(&self) -> Owners<'_> {
+        let mut owners = Owners::default();
+        for (id, application) in &self.applications {
+            for backup in application.backup_contents() {
+                owners
+                    .packages
+                    .insert(&backup.digest, (*id, |row| &mut row.backups));
+            }
+            for version in application.versions.values() {
+                owners.versions.insert(version.id, *id);
+                for package in version.packages() {
+                    owners
+                        .packages
+                        .insert(&package.digest, (*id, |row| &mut row.versions));
+                }
+            }
+        }
+        owners
+    }
+
+    fn by_application(
+        &self,
+        owners: &Owners<'_>,
+        measured: &DiskMeasurement,
+    ) -> Vec<ApplicationDisk> {
+        let mut rows: BTreeMap<ApplicationId, ApplicationDisk> = BTreeMap::new();
+        for (part, bytes) in &measured.parts {
+            let owner = self.owner_of(owners, part);
+            let Some(((id, empty), column)) =
+                owner.and_then(|(id, column)| Some((self.empty_row(id)?, column)))
+            else {
+                continue;
+            };
+            let sum = column(rows.entry(id).or_insert(empty));
+            *sum = sum.saturating_add(*bytes);
+        }
+        let mut rows: Vec<ApplicationDisk> = rows.into_values().collect();
+        rows.sort_by_key(|row| Reverse(row.total()));
+        rows
+    }
+
+    fn owner_of(&self, owners: &Owners<'_>, part: &DiskPart) -> Option<(ApplicationId, Column)> {
+        let of_instance = |id| self.instances.get(id).map(|one| one.application);
+        Some(match part {
+            DiskPart::Data(id) => (*id, |row| &mut row.data),
+            DiskPart::Cache(id) => (*id, |row| &mut row.cache),
+            DiskPart::OldLogs(id) => (*id, |row| &mut row.logs),
+            DiskPart::Log(id) => (of_instance(id)?, |row| &mut row.logs),
+            DiskPart::Files(id) => (of_instance(id)?, |row| &mut row.versions),
+            DiskPart::Tree(id) => (*owners.versions.get(id)?, |row| &mut row.versions),
+            DiskPart::Package(digest) => *owners.packages.get(digest)?,
+        })
+    }
+
+    /// The row of an application. A managed server has that of the application that uses it.
+    fn empty_row(&self, id: ApplicationId) -> Option<(ApplicationId, ApplicationDisk)> {
+        let served = self.applications.get(&id)?.serves.as_ref();
+        let id = served.map_or(id, |served| served.application);
+        let (name, workspace) = self.application_name(id)?;
+        let row = ApplicationDisk {
+            workspace: workspace.clone(),
+            name: name.clone(),
+            data: 0,
+            backups: 0,
+            versions: 0,
+            logs: 0,
+            cache: 0,
+        };
+        Some((id, row))
+    }
+}

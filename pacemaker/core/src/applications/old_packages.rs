@@ -1,0 +1,156 @@
+//! Makes room on a crowded disk by dropping the versions with the oldest packages.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::api::VersionState;
+use common::digest::Digest;
+use common::id::{ApplicationId, VersionNumber};
+use common::protocol::ProtocolVersion;
+use common::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::deploy::{is_last_user, is_removable};
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::applications::{Application, Version, VersionGoal};
+use crate::records::outcome::{Outcome, Rejection};
+use crate::state::State;
+use crate::transition::Transition;
+
+/// The packages that each application keeps in any case: one to run, and one to go back to.
+const PACKAGES_KEPT: usize = 2;
+/// Dropping a smaller package would cost a version, and make no room worth mentioning.
+const WORTHWHILE_BYTES: u64 = 1 << 20;
+
+/// Drops old versions of an application, except those that are needed by now. Versions that are still installed on
+/// nodes are only deregistered, and can be dropped a moment later.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DropVersions {
+    /// The application.
+    pub application: ApplicationId,
+    /// The versions, which share a package.
+    pub versions: Vec<VersionNumber>,
+}
+
+impl LogCommand for DropVersions {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::third("deleting old packages from a crowded disk"))
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditNote> {
+        let application = state.applications.get(&self.application)?;
+        let mut versions = self
+            .versions
+            .iter()
+            .filter_map(|number| application.versions.get(number));
+        let verb = if versions.all(|one| is_removable(application, one)) {
+            "dropped"
+        } else {
+            "deregistered"
+        };
+        let numbers: Vec<String> = self.versions.iter().map(ToString::to_string).collect();
+        let text = format!("{verb} version {} to free disk space", numbers.join(", "));
+        Some(AuditNote::application(self.application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let application = change.state.find_application(self.application)?;
+        let versions = self
+            .versions
+            .iter()
+            .filter_map(|number| application.versions.get(number));
+        let dropped: Vec<(VersionNumber, bool)> = versions
+            .filter(|version| is_dispensable(application, version))
+            .map(|version| (version.number, is_removable(application, version)))
+            .collect();
+        if let Some(application) = change.application(self.application) {
+            for (number, is_removable) in dropped {
+                if is_removable {
+                    application.versions.remove(&number);
+                } else if let Some(version) = application.versions.get_mut(&number)
+                    && version.goal == VersionGoal::Registered
+                {
+                    version.goal = VersionGoal::Absent;
+                    version.state = VersionState::Prepared;
+                }
+            }
+        }
+        change.release_claims(self.application);
+        Ok(Outcome::Done)
+    }
+}
+
+/// True for a stopped version that neither a rollback, a job nor a backup needs.
+fn is_dispensable(application: &Application, version: &Version) -> bool {
+    let number = Some(version.number);
+    application.job.is_none()
+        && application.runs.is_empty()
+        && version.goal != VersionGoal::Running
+        && version.number.0 != application.last_version
+        && application.current != number
+        && application.previous != number
+        && !is_last_user(application, version)
+}
+
+impl State {
+    /// The versions whose packages free about `bytes`, the oldest first. Packages that are about to be deleted anyway
+    /// count as freed.
+    #[must_use]
+    pub fn versions_to_drop(&self, bytes: u64, now: Timestamp) -> Vec<DropVersions> {
+        if bytes == 0 || self.protocol < ProtocolVersion::THIRD {
+            return Vec::new();
+        }
+        let needless = self.needless_packages(now);
+        let sizes = needless
+            .iter()
+            .filter_map(|digest| self.packages.get(digest));
+        let mut freed = sizes.fold(0, |sum: u64, record| sum.saturating_add(record.size));
+        let mut old: Vec<_> = self.applications.values().flat_map(old_packages).collect();
+        old.sort_by_key(|(used, _, _)| *used);
+        let needed = old.into_iter().take_while(|(_, size, _)| {
+            let is_needed = freed < bytes;
+            freed = freed.saturating_add(*size);
+            is_needed
+        });
+        needed.map(|(_, _, versions)| versions).collect()
+    }
+}
+
+/// The packages that an application can do without: when each was last deployed, its size, and its versions.
+fn old_packages(application: &Application) -> Vec<(Timestamp, u64, DropVersions)> {
+    let mut by_source: BTreeMap<&Digest, Vec<&Version>> = BTreeMap::new();
+    for version in application.versions.values() {
+        by_source
+            .entry(&version.source.digest)
+            .or_default()
+            .push(version);
+    }
+    let mut groups: Vec<Vec<&Version>> = by_source.into_values().collect();
+    groups.sort_by_key(|versions| versions.last().map(|version| version.number));
+    // The newest packages are kept, and the newest of those that have worked, because only they are a way back.
+    let has_worked = |one: &&Version| !one.is_untried && one.retreat.is_none();
+    let mut working = 0_usize;
+    let old = groups
+        .into_iter()
+        .rev()
+        .enumerate()
+        .filter_map(|(age, versions)| {
+            let is_way_back = working < PACKAGES_KEPT && versions.iter().any(has_worked);
+            working = working.saturating_add(usize::from(is_way_back));
+            let is_old = age >= PACKAGES_KEPT && !is_way_back;
+            (is_old && versions.iter().all(|one| is_dispensable(application, one)))
+                .then_some(versions)
+        });
+    old.filter_map(|versions| {
+        let packages = versions.iter().flat_map(|version| version.packages());
+        let distinct: BTreeSet<_> = packages.map(|one| (&one.digest, one.size)).collect();
+        let size = distinct
+            .iter()
+            .fold(0, |sum: u64, (_, size)| sum.saturating_add(*size));
+        let dropped = DropVersions {
+            application: application.id,
+            versions: versions.iter().map(|version| version.number).collect(),
+        };
+        (size >= WORTHWHILE_BYTES).then_some((versions.last()?.created, size, dropped))
+    })
+    .collect()
+}

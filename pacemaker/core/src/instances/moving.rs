@@ -1,0 +1,152 @@
+//! Moves an instance to another node: its replacement starts there, and it stops once that serves.
+
+use common::application::InstanceTypeSpec;
+use common::id::{InstanceId, NodeId};
+use common::instance::InstanceGoal;
+use serde::{Deserialize, Serialize};
+
+use super::desire::is_met;
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::applications::{Application, Version};
+use crate::records::instances::{Exposure, Instance};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::state::State;
+use crate::transition::Transition;
+
+/// Replaces an instance by one on another node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveInstance {
+    /// The instance.
+    pub instance: InstanceId,
+    /// The node for its replacement.
+    pub to: NodeId,
+}
+
+impl LogCommand for MoveInstance {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::third("moving instances"))
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditNote> {
+        let instance = state.instances.get(&self.instance)?;
+        let (from, to) = (
+            state.node_in_words(instance.node),
+            state.node_in_words(self.to),
+        );
+        let text = format!("moved instance {} from {from} to {to}", instance.id);
+        Some(AuditNote::application(instance.application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let instance = change.state.check_move(*self)?.clone();
+        if let Some(instance) = change.instance(instance.id) {
+            instance.is_moving = true;
+        }
+        let (application, version) = (instance.application, instance.version);
+        change.place(application, version, &instance.instance_type, self.to)?;
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// Checks everything that placing the replacement needs, so that a refusal leaves no trace.
+    fn check_move(&self, wanted: MoveInstance) -> Result<&Instance, Rejection> {
+        let MoveInstance { instance: id, to } = wanted;
+        let refuse = |why: &str| {
+            let text = format!("instance {id} cannot move to node {to}: {why}");
+            reject(RejectionCode::Invalid, text)
+        };
+        let found = || {
+            let instance = self.instances.get(&id).filter(|one| one.assigned)?;
+            let application = self.applications.get(&instance.application)?;
+            let version = application.current_version()?;
+            let spec = version.instance_type(&instance.instance_type)?;
+            (version.number == instance.version).then_some((instance, application, version, spec))
+        };
+        let (instance, application, version, spec) =
+            found().ok_or_else(|| refuse("it is not an instance of a current version"))?;
+        if let Some(job) = application.job {
+            return Err(refuse(&format!(
+                "job {job} of its application is still running"
+            )));
+        }
+        if spec.exclusive {
+            return Err(refuse(
+                "its type is exclusive, so it would have to stop first",
+            ));
+        }
+        if !self.is_steady(application, version, spec) {
+            return Err(refuse(
+                "other instances of its type are starting or stopping",
+            ));
+        }
+        let mut others = self.feasible_nodes(spec).map(|node| node.node.id);
+        if to == instance.node || !others.any(|node| node == to) {
+            return Err(refuse("that is not another node that can run it"));
+        }
+        Ok(instance)
+    }
+
+    /// True if a type has exactly the wanted instances, and all of them serve.
+    pub(super) fn is_steady(
+        &self,
+        application: &Application,
+        version: &Version,
+        spec: &InstanceTypeSpec,
+    ) -> bool {
+        let desire = self.desire(application, version, spec);
+        let mut instances = desire.wanted.iter();
+        !desire.is_moving
+            && u32::try_from(instances.len()) == Ok(version.quantity(&spec.name))
+            && self.goal_of_type(application, version, spec) == Some(InstanceGoal::Running)
+            && instances.all(|(instance, _)| is_met(instance, InstanceGoal::Running))
+    }
+
+    /// How far the move of an instance has got.
+    #[must_use]
+    pub fn move_progress(&self, instance: InstanceId) -> MoveProgress {
+        match self
+            .instances
+            .get(&instance)
+            .filter(|instance| instance.assigned)
+        {
+            None => MoveProgress::Moved,
+            Some(instance) if instance.is_moving => MoveProgress::Moving,
+            Some(_) => MoveProgress::Staying,
+        }
+    }
+}
+
+/// The state of an instance that was told to move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MoveProgress {
+    /// It waits for its replacement, or for its last requests.
+    Moving,
+    /// It is gone.
+    Moved,
+    /// Its replacement has failed.
+    Staying,
+}
+
+impl Transition<'_> {
+    /// Lets the other instances of a type stay where they are, because this one has failed. It is probably a
+    /// replacement, and is surplus then.
+    pub(super) fn cancel_moves_next_to(&mut self, failed: &Instance) {
+        let application = self.state.applications.get(&failed.application);
+        let version = application.and_then(|one| one.versions.get(&failed.version));
+        let moving: Vec<InstanceId> = version
+            .into_iter()
+            .flat_map(|version| self.state.instances_of(version))
+            .filter(|one| one.is_moving && one.instance_type == failed.instance_type)
+            .filter(|one| one.id != failed.id)
+            // One that has left the table must return first, or it would be the surplus one.
+            .filter(|one| one.exposure != Exposure::Withdrawn)
+            .map(|one| one.id)
+            .collect();
+        for id in moving {
+            if let Some(instance) = self.instance(id) {
+                instance.is_moving = false;
+            }
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Problems of instances for `pm cluster status`: types that are down, too slow, or on a single node.
+
+use common::instance::InstanceState;
+
+use super::spread::{TypeGroup, may_have_files};
+use crate::sightings::Sightings;
+use crate::state::State;
+
+/// The most problems of this kind in one status. `pm status` has the others.
+const PROBLEMS_MAX: usize = 20;
+
+impl State {
+    /// One sentence for each type with a problem, with the command that helps.
+    #[must_use]
+    pub fn problems_of_instances(&self, sightings: &Sightings) -> Vec<String> {
+        let groups = self.type_groups();
+        let problems = groups.iter().filter_map(|group| {
+            let problem = self.problem_of(group, sightings)?;
+            Some(format!("{} {problem}.", self.type_in_words(group)))
+        });
+        problems.take(PROBLEMS_MAX).collect()
+    }
+
+    fn problem_of(&self, group: &TypeGroup<'_>, sightings: &Sightings) -> Option<String> {
+        let application = group.application;
+        let instances = || group.places.iter().map(|(instance, _)| *instance);
+        let typed = self.typed(application.id);
+        if let Some(slow) = instances().find(|instance| instance.is_overloaded()) {
+            return Some(format!("is {}", self.overload_advice(slow)));
+        }
+        if application.job.is_some() {
+            return None;
+        }
+        // A crashing application is a problem of its developers, but the cluster runs the database servers.
+        let is_down = |state| matches!(state, InstanceState::Failed | InstanceState::Lost);
+        if application.serves.is_some() && instances().any(|one| is_down(one.seen.state)) {
+            return Some(format!("is down: `pm why {typed}` explains why"));
+        }
+        let node = group.only_node().filter(|_| self.is_crowded(group))?;
+        let advice = if instances().all(|one| may_have_files(sightings, one)) {
+            format!(
+                "they stay, because they may have written files; keep those with `pm keep {typed} PATH`, or give them up with `pm restart {typed}`"
+            )
+        } else if group.spec.exclusive {
+            format!("`pm restart {typed}` spreads them, with an interruption")
+        } else {
+            "`pm cluster rebalance` spreads them, if another machine has room and can be reached"
+                .to_owned()
+        };
+        Some(format!(
+            "has all its {} instances on {}: {advice}",
+            group.places.len(),
+            self.node_in_words(node)
+        ))
+    }
+}

@@ -1,0 +1,340 @@
+//! Plans on a model of the cluster, without changing anything: how to spread instances, and where they would go if a
+//! node were lost (`loss`).
+//!
+//! The model knows how many instances and how much free memory each node has. It chooses nodes by the first criteria of
+//! real placement (`candidates`): zone, instances of the type, then instances of all types.
+
+mod loss;
+
+use std::collections::BTreeMap;
+
+use common::api::moves::InstanceMove;
+use common::application::InstanceTypeSpec;
+use common::assignment::Usage;
+use common::id::{ApplicationId, InstanceId, InstanceTypeName, NodeId};
+use common::protocol::ProtocolVersion;
+
+use crate::records::applications::{Application, Version};
+use crate::records::instances::Instance;
+use crate::sightings::Sightings;
+use crate::state::State;
+
+/// The most moves in one plan. Each takes seconds, and the cluster has changed by the end of so many.
+const MOVES_MAX: usize = 100;
+
+/// An instance type of an application.
+pub type TypeKey = (ApplicationId, InstanceTypeName);
+
+/// The running instances of one type of a current version.
+pub(super) struct TypeGroup<'a> {
+    pub(super) application: &'a Application,
+    version: &'a Version,
+    pub(super) spec: &'a InstanceTypeSpec,
+    /// Each instance, with its node in the model.
+    pub(super) places: Vec<(&'a Instance, NodeId)>,
+}
+
+impl TypeGroup<'_> {
+    fn key(&self) -> TypeKey {
+        (self.application.id, self.spec.name.clone())
+    }
+
+    fn count_on(&self, node: NodeId) -> usize {
+        self.places.iter().filter(|(_, at)| *at == node).count()
+    }
+
+    /// The node that has all its instances, if there are several.
+    pub(super) fn only_node(&self) -> Option<NodeId> {
+        let (_, first) = self.places.get(1)?;
+        (self.count_on(*first) == self.places.len()).then_some(*first)
+    }
+}
+
+/// The nodes as they would be after the moves so far.
+struct Model<'a> {
+    state: &'a State,
+    sightings: &'a Sightings,
+    /// The number of instances on each node.
+    totals: BTreeMap<NodeId, usize>,
+    /// The smallest of these numbers before the first move.
+    emptiest: usize,
+    /// The memory that moves have added to each node, in bytes.
+    added: BTreeMap<NodeId, u64>,
+    moves: Vec<InstanceMove>,
+}
+
+impl State {
+    /// The moves that spread each type over the nodes, and then even out the number of instances on the nodes.
+    #[must_use]
+    pub fn rebalancing(&self, sightings: &Sightings) -> Vec<InstanceMove> {
+        let mut groups = self.type_groups();
+        let mut model = Model::of(self, sightings, &groups);
+        groups.retain(|group| self.may_move(group));
+        for group in &mut groups {
+            while model.improve(group, Goal::Spread) {}
+        }
+        // One move per type and round, so that large types do not do all the moving.
+        let mut has_moved = true;
+        while std::mem::take(&mut has_moved) {
+            for group in &mut groups {
+                has_moved |= model.improve(group, Goal::Level);
+            }
+        }
+        model.moves
+    }
+
+    /// The next move that spreads one type.
+    #[must_use]
+    pub fn next_spreading_move(
+        &self,
+        key: &TypeKey,
+        sightings: &Sightings,
+    ) -> Option<InstanceMove> {
+        let mut groups = self.type_groups();
+        let mut model = Model::of(self, sightings, &groups);
+        let group = groups.iter_mut().find(|group| group.key() == *key)?;
+        (self.may_move(group) && model.improve(group, Goal::Spread)).then(|| model.moves.pop())?
+    }
+
+    /// The types that have all their instances on one node, although another could run some.
+    #[must_use]
+    pub fn crowded_types(&self) -> Vec<TypeKey> {
+        let groups = self.type_groups().into_iter();
+        let crowded = groups.filter(|group| self.is_crowded(group) && self.may_move(group));
+        crowded.map(|group| group.key()).collect()
+    }
+
+    pub(super) fn is_crowded(&self, group: &TypeGroup<'_>) -> bool {
+        let node = group.only_node();
+        node.is_some_and(|node| self.has_feasible_node(group.spec, &[node]))
+    }
+
+    fn may_move(&self, group: &TypeGroup<'_>) -> bool {
+        !group.spec.exclusive
+            && group.application.job.is_none()
+            && !group.places.iter().any(|(one, _)| one.is_overloaded())
+            && self.is_steady(group.application, group.version, group.spec)
+    }
+
+    pub(super) fn type_groups(&self) -> Vec<TypeGroup<'_>> {
+        let mut groups = Vec::new();
+        for application in self.applications.values() {
+            let Some(version) = application.current_version() else {
+                continue;
+            };
+            groups.extend(version.spec.instance_types.iter().map(|spec| {
+                let instances = self.instances_of(version);
+                let own =
+                    instances.filter(|one| one.instance_type == spec.name && one.wants_process());
+                TypeGroup {
+                    application,
+                    version,
+                    spec,
+                    places: own.map(|one| (one, one.node)).collect(),
+                }
+            }));
+        }
+        groups
+    }
+}
+
+/// The instances of one type on each node and in each zone.
+struct Tally<'a> {
+    nodes: BTreeMap<NodeId, usize>,
+    zones: BTreeMap<Option<&'a str>, usize>,
+}
+
+impl<'a> Tally<'a> {
+    fn on(&self, node: NodeId) -> usize {
+        self.nodes.get(&node).copied().unwrap_or_default()
+    }
+
+    fn within(&self, zone: Option<&'a str>) -> usize {
+        self.zones.get(&zone).copied().unwrap_or_default()
+    }
+}
+
+fn counted<K: Ord>(keys: impl Iterator<Item = K>) -> BTreeMap<K, usize> {
+    let mut counts: BTreeMap<K, usize> = BTreeMap::new();
+    for key in keys {
+        let count = counts.entry(key).or_default();
+        *count = count.saturating_add(1);
+    }
+    counts
+}
+
+fn usage<'a>(sightings: &'a Sightings, instance: &Instance) -> Option<&'a Usage> {
+    let mut instances = sightings
+        .hearts
+        .get(&instance.node)?
+        .report
+        .instances
+        .iter();
+    instances.find(|one| one.id == instance.id)?.usage.as_ref()
+}
+
+/// True unless its heart reports that an instance has written no files that would be lost with it.
+pub(super) fn may_have_files(sightings: &Sightings, instance: &Instance) -> bool {
+    let heart = sightings.hearts.get(&instance.node);
+    heart.is_none_or(|heart| heart.report.protocol < ProtocolVersion::THIRD)
+        || usage(sightings, instance).is_none_or(|usage| !usage.unkept.is_empty())
+}
+
+/// The purpose of a move.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Goal {
+    /// No node has two instances of a type more than another.
+    Spread,
+    /// No node has two instances of all types more than another, if that does not undo the spread.
+    Level,
+}
+
+impl<'a> Model<'a> {
+    fn of(state: &'a State, sightings: &'a Sightings, groups: &[TypeGroup<'_>]) -> Self {
+        let totals = counted(
+            groups
+                .iter()
+                .flat_map(|group| &group.places)
+                .map(|(_, at)| *at),
+        );
+        let available = state.nodes.values().filter(|node| node.takes_instances());
+        let emptiest = available
+            .map(|node| totals.get(&node.node.id).copied().unwrap_or_default())
+            .min();
+        Self {
+            state,
+            sightings,
+            emptiest: emptiest.unwrap_or_default(),
+            totals,
+            added: BTreeMap::new(),
+            moves: Vec::new(),
+        }
+    }
+
+    /// Moves one instance if that serves the goal. Returns false if nothing was moved.
+    fn improve(&mut self, group: &mut TypeGroup<'_>, goal: Goal) -> bool {
+        let tally = self.tally(group);
+        let is_worthwhile = |at: NodeId| match goal {
+            Goal::Spread => tally.on(at) > 1,
+            Goal::Level => self.total(at) > self.emptiest.saturating_add(1),
+        };
+        let movable = group.places.iter().filter(|(one, at)| {
+            one.node == *at && is_worthwhile(*at) && !may_have_files(self.sightings, one)
+        });
+        let fullest = movable.max_by_key(|(_, at)| self.rank(group, &tally, *at));
+        let Some((instance, from)) = fullest.filter(|_| self.moves.len() < MOVES_MAX).copied()
+        else {
+            return false;
+        };
+        let helps = |to: NodeId| {
+            let (here, there) = (tally.on(from), tally.on(to));
+            let (zone_here, zone_there) = (self.zone(from), self.zone(to));
+            let keeps_zones =
+                zone_here == zone_there || tally.within(zone_here) > tally.within(zone_there);
+            match goal {
+                Goal::Spread => {
+                    here > there.saturating_add(1)
+                        && (keeps_zones || !group.spec.placement.spread_zones)
+                }
+                Goal::Level => {
+                    here > there
+                        && keeps_zones
+                        && self.total(from) > self.total(to).saturating_add(1)
+                }
+            }
+        };
+        let size = group.version.package.as_ref().map_or(0, |one| one.size);
+        let needed = self.memory_of(group, instance);
+        let fits = |to: NodeId| {
+            let heart = self.sightings.hearts.get(&to);
+            heart.is_some_and(|heart| heart.report.load.has_room_for(size, 1))
+                && self.lacking_memory(to, needed) == 0
+                && !self.sightings.avoided.contains_key(&to)
+        };
+        let Some(to) = self.best(group, |to| helps(to) && fits(to)) else {
+            return false;
+        };
+        self.record(group, instance.id, to);
+        true
+    }
+
+    /// The best of the nodes that can run a type and meet a condition.
+    fn best(&self, group: &TypeGroup<'_>, condition: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+        let tally = self.tally(group);
+        let nodes = self
+            .state
+            .feasible_nodes(group.spec)
+            .map(|node| node.node.id);
+        nodes
+            .filter(|node| condition(*node))
+            .min_by_key(|node| self.rank(group, &tally, *node))
+    }
+
+    /// The order of nodes for a type, the emptiest first.
+    fn rank(&self, group: &TypeGroup<'_>, tally: &Tally<'a>, node: NodeId) -> [usize; 4] {
+        let in_zone = tally.within(self.zone(node));
+        let first = if group.spec.placement.spread_zones {
+            in_zone
+        } else {
+            0
+        };
+        [first, tally.on(node), in_zone, self.total(node)]
+    }
+
+    fn tally(&self, group: &TypeGroup<'_>) -> Tally<'a> {
+        let nodes = || group.places.iter().map(|(_, at)| *at);
+        Tally {
+            nodes: counted(nodes()),
+            zones: counted(nodes().map(|node| self.zone(node))),
+        }
+    }
+
+    fn record(&mut self, group: &mut TypeGroup<'_>, id: InstanceId, to: NodeId) {
+        let Some((instance, at)) = group.places.iter_mut().find(|(one, _)| one.id == id) else {
+            return;
+        };
+        let (instance, from) = (*instance, std::mem::replace(at, to));
+        self.totals.insert(from, self.total(from).saturating_sub(1));
+        self.totals.insert(to, self.total(to).saturating_add(1));
+        let needed = self.memory_of(group, instance);
+        let added = self.added.entry(to).or_default();
+        *added = added.saturating_add(needed);
+        let workspace = self.state.workspaces.get(&group.application.workspace);
+        self.moves.extend(workspace.map(|workspace| InstanceMove {
+            workspace: workspace.stub.clone(),
+            application: group.application.id,
+            name: group.application.name.clone(),
+            instance_type: group.spec.name.clone(),
+            instance: id,
+            from,
+            to,
+        }));
+    }
+
+    fn total(&self, node: NodeId) -> usize {
+        self.totals.get(&node).copied().unwrap_or_default()
+    }
+
+    fn zone(&self, node: NodeId) -> Option<&'a str> {
+        self.state.node(node)?.description.zone.as_deref()
+    }
+
+    /// The memory that an instance uses, or else its limit.
+    fn memory_of(&self, group: &TypeGroup<'_>, instance: &Instance) -> u64 {
+        let used = usage(self.sightings, instance).map(|usage| usage.memory);
+        let used = used.filter(|bytes| *bytes > 0);
+        used.or(group.spec.limits.memory).unwrap_or_default()
+    }
+
+    /// The bytes that a node would lack if it got `more`. Zero if it has not reported its memory.
+    fn lacking_memory(&self, node: NodeId, more: u64) -> u64 {
+        let load = self.sightings.hearts.get(&node).map(|one| one.report.load);
+        let free = load.filter(|load| load.memory_total > 0);
+        let added = self.added.get(&node).copied().unwrap_or_default();
+        free.map_or(0, |load| {
+            added
+                .saturating_add(more)
+                .saturating_sub(load.memory_available)
+        })
+    }
+}

@@ -1,0 +1,125 @@
+//! Answers `pm what-if lose`: what would stop, what has no second copy, and where memory would be short.
+
+use std::collections::BTreeSet;
+
+use common::api::moves::NodeLoss;
+use common::id::{InstanceId, NodeId};
+use common::node::Role;
+
+use super::{Model, TypeGroup};
+use crate::nodes::data_in_words;
+use crate::sightings::Sightings;
+use crate::state::State;
+
+const MEGABYTE: u64 = 1_000_000;
+
+impl State {
+    /// The consequences of losing a node now. `voters` are the pacemakers that vote, and `answering` those of them that
+    /// are alive. None if there is no such node.
+    #[must_use]
+    pub fn consequences_of_losing(
+        &self,
+        node: NodeId,
+        sightings: &Sightings,
+        (voters, answering): (usize, &BTreeSet<NodeId>),
+    ) -> Option<NodeLoss> {
+        let record = self.nodes.get(&node)?;
+        let mut loss = NodeLoss::default();
+        let left = answering.iter().filter(|voter| **voter != node).count();
+        let has_leader = left.saturating_mul(2) > voters;
+        if !has_leader {
+            loss.stops.push(format!(
+                "Nothing could be changed or replaced, because {left} of {voters} pacemakers would be left."
+            ));
+        }
+        if record.has_role(Role::Router) && self.live_routers().all(|one| one.node.id == node) {
+            let text = "No application could be reached, because this is the only router.";
+            loss.stops.push(text.to_owned());
+        }
+        let mut groups = self.type_groups();
+        let mut model = Model::of(self, sightings, &groups);
+        for group in groups.iter_mut().filter(|group| group.count_on(node) > 0) {
+            let (lost, all) = (group.count_on(node), group.places.len());
+            let is_replaced = has_leader && model.replace(group, node);
+            let name = self.type_in_words(group);
+            match (is_replaced, lost == all) {
+                (true, false) => {}
+                (true, true) => loss.suffers.push(format!(
+                    "{name} would be down until it has started on another node."
+                )),
+                (false, false) => loss.suffers.push(format!(
+                    "{name} would continue with {} of {all} instances.",
+                    all.saturating_sub(lost)
+                )),
+                (false, true) => loss.stops.push(format!(
+                    "{name} would stop, because {}.",
+                    why_not_replaced(group, has_leader)
+                )),
+            }
+        }
+        loss.only_copies = self.only_copies_in_words(node);
+        for other in model.added.keys() {
+            let lacking = model.lacking_memory(*other, 0).div_ceil(MEGABYTE);
+            if lacking > 0 {
+                let name = self.node_in_words(*other);
+                let text = format!("The replacements on {name} would lack {lacking} MB of memory.");
+                loss.short_of_memory.push(text);
+            }
+        }
+        loss.moves = model.moves;
+        Some(loss)
+    }
+
+    fn only_copies_in_words(&self, node: NodeId) -> Vec<String> {
+        let data = self.only_copies(node).into_iter();
+        data.map(|one| {
+            let backup = one.backup.as_ref().map_or_else(
+                || "It has no backup".to_owned(),
+                |backup| format!("Its last backup is from {}", backup.at),
+            );
+            format!(
+                "The data of {} is only on this node. {backup}.",
+                data_in_words(&one)
+            )
+        })
+        .collect()
+    }
+
+    /// The name of a type for the start of a sentence. A managed server is named by the service that its users know.
+    pub(in crate::instances) fn type_in_words(&self, group: &TypeGroup<'_>) -> String {
+        match &group.application.serves {
+            Some(served) => format!(
+                "The database `{}` of `{}`",
+                served.service,
+                self.typed(served.application)
+            ),
+            None => format!(
+                "Type `{}` of `{}`",
+                group.spec.name,
+                self.typed(group.application.id)
+            ),
+        }
+    }
+}
+
+impl Model<'_> {
+    /// Replaces the instances that a type has on a lost node. Returns false if no other node can run them.
+    fn replace(&mut self, group: &mut TypeGroup<'_>, lost: NodeId) -> bool {
+        let there = group.places.iter().filter(|(_, at)| *at == lost);
+        let instances: Vec<InstanceId> = there.map(|(instance, _)| instance.id).collect();
+        instances.into_iter().all(|instance| {
+            let to = self.best(group, |node| node != lost);
+            to.inspect(|to| self.record(group, instance, *to)).is_some()
+        })
+    }
+}
+
+fn why_not_replaced(group: &TypeGroup<'_>, has_leader: bool) -> &'static str {
+    if group.version.directories().next().is_some() {
+        "its data is on this node"
+    } else if has_leader {
+        "no other node can run it"
+    } else {
+        "no leader could replace it"
+    }
+}

@@ -1,0 +1,194 @@
+//! Moving instances for a better spread, and what losing a node would mean.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::id::NodeId;
+use common::node::Role;
+use pacemaker_core::command::{Command, MoveInstance};
+use pacemaker_core::instances::MoveProgress;
+
+use crate::world::{Behaviour, World};
+
+use super::{MAIN, hello};
+
+/// Adds nodes, and waits until they have reported.
+fn add_nodes(world: &mut World, numbers: &[u64]) {
+    for number in numbers {
+        world.add_node(*number, &[Role::Heart, Role::Router]);
+    }
+    world.run_for(2_000);
+}
+
+/// How many instances each node has, in the order of the nodes.
+fn counts(world: &World) -> Vec<usize> {
+    let mut counts: BTreeMap<NodeId, usize> = BTreeMap::new();
+    for instance in world.state.instances().values() {
+        *counts.entry(instance.node).or_default() += 1;
+    }
+    counts.into_values().collect()
+}
+
+#[test]
+fn planned_moves_spread_a_type_and_never_leave_it_with_fewer_backends() {
+    let mut world = World::new(71, 1);
+    world.deploy_well(&hello(5));
+    assert_eq!(world.state.crowded_types(), [], "there is no other node");
+    add_nodes(&mut world, &[2, 3]);
+    assert_eq!(world.state.crowded_types().len(), 1);
+
+    for planned in world.state.rebalancing(&world.sightings) {
+        let (instance, to) = (planned.instance, planned.to);
+        world
+            .apply(&Command::MoveInstance(MoveInstance { instance, to }))
+            .unwrap();
+        world.eventually("it has moved", 20_000, |world| {
+            assert!(world.state.routes().lookup(MAIN).unwrap().backends.len() >= 5);
+            !world.state.instances().contains_key(&instance)
+        });
+    }
+
+    assert_eq!(counts(&world), [2, 2, 1]);
+    assert_eq!(world.state.rebalancing(&world.sightings), []);
+    assert_eq!(world.state.crowded_types(), []);
+}
+
+#[test]
+fn an_instance_stays_if_its_replacement_does_not_start() {
+    let mut world = World::new(72, 1);
+    let target = world.deploy_well(&hello(2));
+    add_nodes(&mut world, &[2]);
+    let before: Vec<_> = world.state.instances().keys().copied().collect();
+    let planned = world.state.rebalancing(&world.sightings).remove(0);
+    let (instance, to) = (planned.instance, planned.to);
+    world.behaviours.insert(
+        (target.application, target.version),
+        Behaviour::FailsToStart,
+    );
+
+    world
+        .apply(&Command::MoveInstance(MoveInstance { instance, to }))
+        .unwrap();
+
+    let second = world.apply(&Command::MoveInstance(MoveInstance {
+        instance: before[0],
+        to,
+    }));
+    assert!(second.unwrap_err().message.contains("starting or stopping"));
+    world.eventually("the replacement is gone", 20_000, |world| {
+        world.state.instances().keys().eq(&before)
+    });
+    assert_eq!(world.state.move_progress(instance), MoveProgress::Staying);
+}
+
+#[test]
+fn exclusive_instances_never_move() {
+    let mut world = World::new(73, 1);
+    let mut spec = hello(2);
+    spec.instance_types[0].exclusive = true;
+    world.deploy_well(&spec);
+    add_nodes(&mut world, &[2]);
+    let instance = *world.state.instances().keys().next().unwrap();
+
+    let moved = world.apply(&Command::MoveInstance(MoveInstance {
+        instance,
+        to: NodeId(2),
+    }));
+
+    assert!(moved.unwrap_err().message.contains("exclusive"));
+    assert_eq!(world.state.rebalancing(&world.sightings), []);
+    assert_eq!(world.state.crowded_types(), []);
+    let problems = world.state.problems_of_instances(&world.sightings);
+    assert!(problems[0].contains("`pm restart "), "{problems:?}");
+}
+
+#[test]
+fn the_loss_of_a_node_is_planned_with_its_memory_and_without_a_change() {
+    let mut world = World::new(74, 1);
+    let mut spec = hello(2);
+    spec.instance_types[0].limits.memory = Some(300_000_000);
+    world.deploy_well(&spec);
+    let voters = BTreeSet::from([7, 8, 9].map(NodeId));
+    let lose = |world: &World| {
+        let loss = world
+            .state
+            .consequences_of_losing(NodeId(1), &world.sightings, (3, &voters));
+        loss.unwrap()
+    };
+    let alone = lose(&world);
+    assert!(alone.stops[0].contains("the only router"), "{alone:?}");
+    assert!(
+        alone.stops[1].contains("no other node can run it"),
+        "{alone:?}"
+    );
+    add_nodes(&mut world, &[2]);
+    let load = &mut world
+        .sightings
+        .hearts
+        .get_mut(&NodeId(2))
+        .unwrap()
+        .report
+        .load;
+    (load.memory_total, load.memory_available) = (1_000_000_000, 250_000_000);
+
+    let loss = lose(&world);
+
+    assert_eq!(
+        (loss.stops.len(), loss.suffers.len(), loss.moves.len()),
+        (0, 1, 2),
+        "{loss:?}"
+    );
+    assert!(loss.short_of_memory[0].contains("lack 350 MB"), "{loss:?}");
+    assert_eq!(
+        world.state.rebalancing(&world.sightings),
+        [],
+        "nothing fits there"
+    );
+}
+
+#[test]
+fn instances_that_may_have_written_files_stay() {
+    let mut world = World::new(75, 1);
+    world.deploy_well(&hello(2));
+    add_nodes(&mut world, &[2]);
+
+    let report = &mut world.sightings.hearts.get_mut(&NodeId(1)).unwrap().report;
+    for instance in &mut report.instances {
+        instance.usage = None;
+    }
+
+    assert_eq!(world.state.rebalancing(&world.sightings), []);
+    let problems = world.state.problems_of_instances(&world.sightings);
+    assert!(problems[0].contains("`pm keep "), "{problems:?}");
+}
+
+#[test]
+fn an_instance_keeps_its_requests_while_routers_cannot_reach_its_replacement() {
+    let mut world = World::new(76, 3);
+    world.deploy_well(&hello(1));
+    let old = world.state.instances().values().next().unwrap().clone();
+    let closed = *world
+        .routers
+        .keys()
+        .find(|node| **node != old.node)
+        .unwrap();
+    for router in world.routers.values_mut().filter(|one| one.node != closed) {
+        router.unreached = [closed].into();
+    }
+
+    let (instance, to) = (old.id, closed);
+    world
+        .apply(&Command::MoveInstance(MoveInstance { instance, to }))
+        .unwrap();
+
+    world.eventually(
+        "it is replaced on a node that can be reached",
+        20_000,
+        |world| {
+            let table = world.state.routes();
+            let mut backends = table.lookup(MAIN).unwrap().backends.iter();
+            assert!(backends.any(|one| world.state.instances()[&one.instance].node != closed));
+            world.state.instances().len() == 1
+                && world.state.move_progress(instance) == MoveProgress::Moved
+        },
+    );
+}

@@ -1,0 +1,47 @@
+//! Moving instances, and the consequences of losing a node.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use common::api::NoQuery;
+use common::api::moves::{InstanceMove, InstanceMoveRequest, LOSS, NodeLoss, PLAN, START};
+use common::id::NodeId;
+use pacemaker_core::command::{Command, MoveInstance};
+use pacemaker_core::sightings::Sightings;
+
+use crate::http::Api;
+use crate::http::endpoint::{Call, Route, typed};
+use crate::http::error::{ApiResult, Failure};
+use crate::http::nodes::missing;
+
+pub(crate) fn endpoints() -> Vec<Route> {
+    vec![typed(&PLAN, plan), typed(&START, start), typed(&LOSS, loss)]
+}
+
+async fn plan(api: Arc<Api>, _: Call) -> ApiResult<Vec<InstanceMove>> {
+    let sightings = sightings(&api).await?;
+    Ok(api.replica.read(|state| state.rebalancing(&sightings)))
+}
+
+async fn start(api: Arc<Api>, call: Call<(), NoQuery, InstanceMoveRequest>) -> ApiResult<()> {
+    let InstanceMoveRequest { instance, to } = call.body;
+    let command = Command::MoveInstance(MoveInstance { instance, to });
+    api.propose(call.key.once(command)).await.map(drop)
+}
+
+async fn loss(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<NodeLoss> {
+    let sightings = sightings(&api).await?;
+    let group = api.proposer.group();
+    let voters = group.voters();
+    let live = api.members.live(&group).await.into_iter();
+    let answering: BTreeSet<NodeId> = live.filter(|node| voters.contains(&node.0)).collect();
+    let loss = api.replica.read(|state| {
+        state.consequences_of_losing(call.path, &sightings, (voters.len(), &answering))
+    });
+    loss.ok_or_else(|| missing(call.path))
+}
+
+async fn sightings(api: &Api) -> ApiResult<Sightings> {
+    let sightings = api.leader.sightings().await;
+    sightings.map_err(|error| Failure::unavailable("no_leader", error.to_string()))
+}

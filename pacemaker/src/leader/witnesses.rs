@@ -1,0 +1,85 @@
+//! Asks the other pacemakers which nodes they hear, when most nodes fall silent at once.
+//!
+//! Machines rarely fail together. More likely, their reports do not get through to the leader. A report that has reached
+//! a follower is a sign of life, like the answer to a probe.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use common::id::NodeId;
+use common::time::Span;
+use tokio::task::JoinSet;
+
+use crate::peer::{PeerResponse, Request};
+use crate::raft::Proposer;
+
+/// How long a follower may take to answer.
+const PATIENCE: Duration = Duration::from_millis(500);
+
+/// When each node last sent a report to this pacemaker while it followed.
+#[derive(Debug, Default)]
+pub(super) struct ReceivedReports(Mutex<BTreeMap<NodeId, Instant>>);
+
+impl ReceivedReports {
+    pub(super) fn note(&self, node: NodeId) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.insert(node, Instant::now());
+    }
+
+    /// How long ago that was.
+    pub(super) fn ages(&self) -> BTreeMap<NodeId, Span> {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let age = |at: &Instant| Span(u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX));
+        all.iter().map(|(node, at)| (*node, age(at))).collect()
+    }
+}
+
+/// The leader's questions to its followers.
+#[derive(Debug)]
+pub(super) struct Witnesses {
+    proposer: Proposer,
+    running: JoinSet<BTreeMap<NodeId, Span>>,
+}
+
+impl Witnesses {
+    pub(super) fn new(proposer: Proposer) -> Self {
+        Self {
+            proposer,
+            running: JoinSet::new(),
+        }
+    }
+
+    /// Asks every follower, unless the last questions are still in progress.
+    pub(super) fn ask(&mut self) {
+        if !self.running.is_empty() {
+            return;
+        }
+        let group = self.proposer.group();
+        for member in group
+            .members
+            .iter()
+            .filter(|member| member.number != group.own)
+        {
+            let (proposer, number) = (self.proposer.clone(), member.number);
+            self.running.spawn(async move {
+                match proposer
+                    .ask(number, &Request::Heard, Instant::now() + PATIENCE)
+                    .await
+                {
+                    Ok(PeerResponse::Heard(ages)) => ages,
+                    // It is down, or its program does not know the question.
+                    Ok(_) | Err(_) => BTreeMap::new(),
+                }
+            });
+        }
+    }
+
+    /// Resolves with the next answer: how long ago each node reported there. Never, if no question is in progress.
+    pub(super) async fn answered(&mut self) -> BTreeMap<NodeId, Span> {
+        match self.running.join_next().await {
+            Some(answer) => answer.unwrap_or_default(),
+            None => std::future::pending().await,
+        }
+    }
+}

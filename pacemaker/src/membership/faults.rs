@@ -1,0 +1,171 @@
+//! Describes what the checks of machines have found, each fault with the command that fixes it.
+
+use std::collections::BTreeSet;
+
+use common::api::ClusterStatus;
+use common::api::disks::SLOW_WRITE;
+use common::id::NodeId;
+use common::node::{Node, NodeState};
+
+use super::clocks::in_words;
+use super::machines::{MachineCheck, MachineChecks, PINGS};
+
+/// Fewer lost handshakes than this happen on any network.
+const LOST_NOTABLE: usize = 2;
+/// A clock that differs by more makes certificates count as expired before they are renewed. Nodes report smaller
+/// differences themselves.
+const CLOCK_NOTABLE_MS: u64 = 3_600_000;
+/// A disk is reported if it is this full, in percent, although old packages were deleted …
+const FULL_PERCENT: u64 = 90;
+/// … and has fewer free bytes than this.
+const ROOMY_BYTES: u64 = 10_000_000_000;
+
+/// The status so far, and what the checks of its machines have found.
+pub(super) struct Findings<'a> {
+    pub(super) status: &'a ClusterStatus,
+    pub(super) nodes: &'a [Node],
+    pub(super) checks: &'a MachineChecks,
+}
+
+impl Findings<'_> {
+    /// Why pacemakers that answer have no leader, as the end of a sentence. None if no cause is known.
+    pub(super) fn cause_of_no_leader(&self) -> Option<&'static str> {
+        let members = || self.status.members.iter();
+        let checks = || members().filter_map(|member| self.checks.get(&member.node));
+        if checks().any(is_slow) {
+            Some("their disks record votes too slowly")
+        } else if members()
+            .any(|member| member.is_reachable && !self.observers(member.node).is_empty())
+        {
+            Some("they cannot reach each other")
+        } else {
+            checks()
+                .any(is_lossy)
+                .then_some("their network loses packets")
+        }
+    }
+
+    /// One sentence for each fault.
+    pub(super) fn problems(&self) -> Vec<String> {
+        let mut problems: Vec<String> = self
+            .nodes
+            .iter()
+            .filter_map(|node| self.unreachable(node))
+            .collect();
+        problems.extend(self.packet_loss());
+        for (node, check) in self.checks {
+            problems.extend(self.of_disk(*node, check));
+            problems.extend(self.of_clock(*node, check));
+        }
+        problems
+    }
+
+    /// The pacemakers that cannot reach a node.
+    fn observers(&self, node: NodeId) -> BTreeSet<NodeId> {
+        let members = self.status.members.iter();
+        let observers =
+            members.filter(|member| member.cannot_reach.iter().flatten().any(|one| *one == node));
+        observers.map(|member| member.node).collect()
+    }
+
+    /// A node that is down is reported as such, and a wrong clock explains refused connections by itself.
+    fn unreachable(&self, node: &Node) -> Option<String> {
+        let is_up = matches!(node.state, NodeState::Active | NodeState::Draining);
+        let check = self.checks.get(&node.id);
+        let has_wrong_clock = check.is_some_and(|check| self.of_clock(node.id, check).is_some());
+        let observers: Vec<String> = self
+            .observers(node.id)
+            .into_iter()
+            .map(|one| self.name(one))
+            .collect();
+        let api = &node.description.api;
+        let port = api.trim_end_matches('/').rsplit(':').next()?;
+        (is_up && !has_wrong_clock && !observers.is_empty()).then(|| format!(
+            "The API of {} cannot be reached at {api} from {}: if its agent runs, open the port there (`ufw allow {port}/tcp`), or correct `advertise` in its paasmaker.yml and run `systemctl restart paasmaker`.",
+            self.name(node.id),
+            observers.join(" and ")
+        ))
+    }
+
+    /// If packets to all other machines get lost, the fault is at this one.
+    fn packet_loss(&self) -> Vec<String> {
+        let own = self.status.answered_by;
+        let others = self
+            .checks
+            .iter()
+            .filter(|(node, check)| **node != own && check.lost < PINGS);
+        let lossy: Vec<_> = others
+            .clone()
+            .filter(|(_, check)| is_lossy(check))
+            .collect();
+        let advice = "check the cable and the switch; `ip -s link` shows errors";
+        if lossy.len() > 1 && lossy.len() == others.count() {
+            let name = self.name(own);
+            return vec![format!(
+                "The network loses packets between {name} and all other machines: {advice}."
+            )];
+        }
+        let sentences = lossy.into_iter().map(|(node, check)| {
+            format!(
+                "The network loses packets between {} and {}, {} of {PINGS} in a test: {advice}.",
+                self.name(*node),
+                self.name(own),
+                check.lost
+            )
+        });
+        sentences.collect()
+    }
+
+    fn of_disk(&self, node: NodeId, check: &MachineCheck) -> Vec<String> {
+        let name = self.name(node);
+        let seconds = SLOW_WRITE.duration().as_secs_f32();
+        let slow = is_slow(check).then(|| format!(
+            "The disk of {name} takes more than {seconds} s for a write: find the cause with `iostat -x 1` there, or move its work away with `pm node drain {node}`."
+        ));
+        let fill = check.disk.map(|disk| disk.fill);
+        let full = fill.filter(|fill| fill.percent() >= FULL_PERCENT && fill.free < ROOMY_BYTES);
+        let full = full.map(|fill| {
+            format!(
+                "The disk of {name} is {} % full: `pm cluster disk` shows what takes the space.",
+                fill.percent()
+            )
+        });
+        slow.into_iter().chain(full).collect()
+    }
+
+    fn of_clock(&self, node: NodeId, check: &MachineCheck) -> Option<String> {
+        let (name, own) = (self.name(node), self.name(self.status.answered_by));
+        let advice = "run `timedatectl set-ntp true` on the machine whose `date` is wrong";
+        if check.is_expired {
+            return Some(format!(
+                "The certificate of {name} has expired by the clock of {own}: {advice}."
+            ));
+        }
+        let mut members = self.status.members.iter();
+        let is_compared =
+            members.any(|member| member.node == node && member.clock_ahead_ms.is_some());
+        let ahead = check
+            .clock_ahead_ms
+            .filter(|ahead| ahead.unsigned_abs() > CLOCK_NOTABLE_MS && !is_compared)?;
+        Some(format!(
+            "The clock of {name} is {} that of {own}: {advice}.",
+            in_words(ahead)
+        ))
+    }
+
+    fn name(&self, id: NodeId) -> String {
+        let node = self.nodes.iter().find(|node| node.id == id);
+        format!(
+            "node {id} ({})",
+            node.map_or("", |node| &node.description.name)
+        )
+    }
+}
+
+fn is_slow(check: &MachineCheck) -> bool {
+    check.disk.is_some_and(|disk| disk.is_slow)
+}
+
+fn is_lossy(check: &MachineCheck) -> bool {
+    (LOST_NOTABLE..PINGS).contains(&check.lost)
+}
