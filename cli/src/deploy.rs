@@ -1,6 +1,7 @@
 //! `pm deploy`: fetches, checks, packs and uploads a project, then starts and follows its deployment.
 
 mod package;
+mod requests;
 mod start;
 
 use std::path::{Path, PathBuf};
@@ -279,8 +280,10 @@ async fn deploy_checked(
     };
     if !arguments.detach {
         let followed = follow(connection, started.job, &doing).await;
-        deployed.urls = followed.map_err(package::blame_older_release)?.urls;
+        let view = followed.map_err(package::blame_older_release)?;
+        deployed.urls = view.urls;
         if !arguments.no_promote {
+            requests::tell_requests(connection, &view.job, before.as_ref()).await;
             tell_changes(connection, &deployed.application).await;
             tell_unanswered(connection, &deployed.application).await;
             tell_unkept(connection, &deployed.application, before.as_ref()).await;

@@ -34,6 +34,7 @@ mod man_pages;
 mod manifest;
 mod new_application;
 mod node;
+mod notify;
 mod offer;
 mod origin;
 mod output;

@@ -15,9 +15,9 @@ use crate::error::CommandError;
 use crate::output::Output;
 use crate::{
     access, agent, audit, cert, cluster, completions, console, cron, delete, deploy, dev, domain,
-    env, git, init, job, keep, login, logs, man_pages, node, offer, promote, release, repository,
-    restart, rollback, route, run, runtime, scale, service, status, token, top, user, validate,
-    version, what_if, why, workspace,
+    env, git, init, job, keep, login, logs, man_pages, node, notify, offer, promote, release,
+    repository, restart, rollback, route, run, runtime, scale, service, status, token, top, user,
+    validate, version, what_if, why, workspace,
 };
 
 /// Output and exit codes, explained once in `pm --help`.
@@ -136,6 +136,9 @@ pub(crate) enum Verb {
     Console,
     /// Explain the state of an application, instance or job.
     Why(why::WhyArguments),
+    /// Get a message when something goes wrong: by email, or in a chat.
+    #[command(subcommand)]
+    Notify(notify::NotifyVerb),
     /// Manage users and their roles.
     #[command(subcommand)]
     User(user::UserVerb),
@@ -202,6 +205,7 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> Result<(), CommandEr
         Verb::Runtime(verb) => connected(global, &verb, runtime::run),
         Verb::Console => connected(global, &(), async |cluster, ()| console::run(cluster).await),
         Verb::Why(verb) => connected(global, &verb, why::run),
+        Verb::Notify(verb) => connected(global, &verb, notify::run),
         Verb::User(verb) => connected(global, &verb, user::run),
         Verb::Token(verb) => match verb.data_dir() {
             Some(path) => {

@@ -20,6 +20,7 @@ pub mod jobs;
 pub mod keep;
 pub mod moves;
 pub mod nodes;
+pub mod notifications;
 pub mod offers;
 pub mod packages;
 pub mod people;

@@ -84,6 +84,10 @@ numeric_id!(
     TokenId
 );
 numeric_id!(
+    /// The ID of a channel for notifications.
+    ChannelId
+);
+numeric_id!(
     /// The number of a version within its application: 1, 2, 3…
     VersionNumber
 );

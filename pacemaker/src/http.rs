@@ -28,6 +28,7 @@ mod keep;
 mod listen;
 mod moves;
 mod nodes;
+mod notifications;
 mod offers;
 mod openapi;
 mod packages;
@@ -96,6 +97,7 @@ use crate::leader::Leader;
 use crate::membership::Members;
 use crate::metrics::Metrics;
 use crate::node_requests::NodeRequests;
+use crate::notifications::Sender;
 use crate::one_off::OneOffs;
 use crate::passwords::Passwords;
 use crate::peer::Peers;
@@ -134,7 +136,7 @@ pub(crate) struct Api {
     /// Clients for the hearts' APIs.
     pub(crate) nodes: NodeRequests,
     /// Asks nodes for their statistics.
-    pub(crate) statistics: Rounds,
+    pub(crate) statistics: Arc<Rounds>,
     /// Authenticates requests to hearts in clusters without certificates.
     pub(crate) node_token: String,
     /// This node's certificate and key; none in clusters without certificates.
@@ -200,6 +202,14 @@ impl Api {
     /// Proposes a command, and turns refusals and errors into failures.
     async fn propose(&self, command: Command) -> ApiResult<Outcome> {
         Ok(self.proposer.propose(command).await??)
+    }
+
+    /// Sends notifications.
+    pub(crate) fn sender(&self) -> Sender {
+        Sender {
+            replica: Arc::clone(&self.replica),
+            sealer: Arc::clone(&self.one_offs.sealer),
+        }
     }
 
     /// Fails while the leader cannot reach this pacemaker, whose state then stays behind.

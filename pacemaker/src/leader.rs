@@ -187,10 +187,10 @@ pub(crate) struct LeaderLoop {
 impl LeaderLoop {
     /// Creates the loop and its handle.
     pub(crate) fn new(
-        proposer: Proposer,
-        replica: Arc<Replica>,
-        metrics: Metrics,
-        nodes: Connections,
+        proposer: &Proposer,
+        replica: &Arc<Replica>,
+        metrics: &Metrics,
+        nodes: &Connections,
     ) -> (Leader, Self) {
         let (sender, inbox) = mpsc::channel(INBOX_LENGTH);
         let leader = Leader {
@@ -200,9 +200,9 @@ impl LeaderLoop {
         };
         let leader_loop = Self {
             witnesses: Witnesses::new(proposer.clone()),
-            proposer,
-            replica,
-            metrics,
+            proposer: proposer.clone(),
+            replica: Arc::clone(replica),
+            metrics: metrics.clone(),
             inbox,
             heard: LatestReports::default(),
             planner: Planner::default(),
@@ -211,7 +211,7 @@ impl LeaderLoop {
             idle: 0,
             is_refused: false,
             prober: Prober::new(nodes.clone()),
-            asker: ReachChecker::new(nodes),
+            asker: ReachChecker::new(nodes.clone()),
         };
         (leader, leader_loop)
     }

@@ -51,6 +51,7 @@ mod leader;
 mod membership;
 mod metrics;
 mod node_requests;
+mod notifications;
 mod one_off;
 mod openid;
 mod passwords;

@@ -35,6 +35,7 @@ use crate::leader::LeaderLoop;
 use crate::membership::{MachineChecker, Members, StatusSource};
 use crate::metrics::Metrics;
 use crate::node_requests::NodeRequests;
+use crate::notifications::{Deliveries, Sources, Watching};
 use crate::one_off::OneOffs;
 use crate::peer::{Credentials, Event, PeerAddress, Peers};
 use crate::peers::Pacemakers;
@@ -153,27 +154,13 @@ async fn start_with(
 ) -> Result<Running, Error> {
     // Canceled when the role ends, also if it fails.
     let stop = shutdown.child_token();
-    let nodes = Connections::new(config.tls.as_ref()).map_err(Error::Pacemakers)?;
-    let pacemakers = pacemakers(&config, proposer, nodes.clone());
+    let nodes = node_requests(&config)?;
+    let pacemakers = pacemakers(&config, proposer, nodes.connections.clone());
     let blobs = open_blobs(&config.data_dir, identity, &pacemakers, metrics).await?;
-    let one_offs = one_offs(&config, replica, &nodes);
-    let (leader, leader_loop) = LeaderLoop::new(
-        proposer.clone(),
-        Arc::clone(replica),
-        metrics.clone(),
-        nodes.clone(),
-    );
-    let nodes = NodeRequests {
-        connections: nodes,
-        token: Secret::new(config.node_token.clone()),
-    };
-    let members = members(
-        &config,
-        proposer,
-        replica,
-        (&group.peers, &nodes),
-        &blobs.packages,
-    );
+    let one_offs = one_offs(&config, replica, &nodes.connections);
+    let (leader, leader_loop) = LeaderLoop::new(proposer, replica, metrics, &nodes.connections);
+    let links = (&group.peers, &nodes);
+    let members = members(&config, proposer, replica, links, &blobs.packages);
     let cron_parts = cron_parts(&config, proposer, metrics, &blobs.cron_logs, &one_offs)?;
     let api = Arc::new(Api {
         proposer: proposer.clone(),
@@ -189,7 +176,7 @@ async fn start_with(
         wall_clock: config.wall_clock,
         pacemakers,
         metrics: metrics.clone(),
-        statistics: Rounds::new(nodes.clone()),
+        statistics: Arc::new(Rounds::new(nodes.clone())),
         nodes,
         node_token: config.node_token.clone(),
         tls: config.tls.clone(),
@@ -263,7 +250,26 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
             .clone()
             .run(CrowdedDisks::new(proposer, &api.members, &api.replica)),
     );
+    tasks.spawn(duties.clone().run(Watching {
+        proposer: proposer.clone(),
+        sources: Sources {
+            replica: Arc::clone(&api.replica),
+            members: api.members.clone(),
+            statistics: Arc::clone(&api.statistics),
+        },
+    }));
+    tasks.spawn(duties.clone().run(Deliveries {
+        proposer: proposer.clone(),
+        sender: api.sender(),
+    }));
     tasks.spawn(duties.run(CertificateKeeper::new(proposer, one_offs)));
+}
+
+fn node_requests(config: &Config) -> Result<NodeRequests, Error> {
+    Ok(NodeRequests {
+        connections: Connections::new(config.tls.as_ref()).map_err(Error::Pacemakers)?,
+        token: Secret::new(config.node_token.clone()),
+    })
 }
 
 /// Clients for the APIs of the other pacemakers.

@@ -352,6 +352,7 @@ macro_rules! names_one {
 
 names_one!(
     ApplicationId,
+    crate::id::ChannelId,
     Digest,
     HostPattern,
     InstanceId,

@@ -15,6 +15,7 @@ mod exclusive;
 mod handover;
 mod https;
 mod membership;
+mod notifications;
 mod pacemakers;
 mod packages;
 mod partition;

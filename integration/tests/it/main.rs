@@ -28,6 +28,7 @@ mod deletion;
 mod deploy;
 #[cfg(test)]
 mod disk_space;
+#[cfg(test)]
 mod failures;
 #[cfg(test)]
 mod full_disk;
@@ -55,6 +56,8 @@ mod login;
 mod metrics;
 #[cfg(test)]
 mod network;
+#[cfg(test)]
+mod notifications;
 #[cfg(test)]
 mod openid;
 #[cfg(test)]

@@ -72,6 +72,8 @@ commands! {
     nodes::readmit { ReadmitNode }
     nodes::router_ports { NoteRouterPorts }
     nodes::shutdown { DrainForShutdown }
+    notifications::channels { AddChannel, RemoveChannel, SetMailServer }
+    notifications::incidents { NoteIncidents, NoteDelivery }
     people::persons { InvitePerson, RemovePerson, SetRole, SetProvider }
     people::sessions { LogIn, LogOut }
     people::tokens { CreateToken, RevokeToken, NoteTokenUse }

@@ -32,6 +32,7 @@ pub mod jobs;
 pub mod limits;
 mod log_command;
 pub mod nodes;
+pub mod notifications;
 pub mod people;
 pub mod plan;
 mod plan_builder;

@@ -157,3 +157,11 @@ pub const CRON_BACKOFF_FIRST: Span = Span::seconds(1);
 pub const CRON_BACKOFF_MAX: Span = Span::seconds(60);
 /// The length of an application's signing key in hexadecimal digits: 32 bytes.
 pub const CRON_KEY_DIGITS: usize = 64;
+/// Channels for notifications: one for each user of a large team, and some for its chats.
+pub const CHANNELS_MAX: usize = 500;
+/// Channels of one user or token, so that one cannot take all.
+pub const CHANNELS_PER_AUTHOR_MAX: usize = 50;
+/// Messages that wait for one channel, of up to 3 kB each. People do not read more after an outage.
+pub const OUTBOX_MAX: usize = 50;
+/// Problems that are reported at the same time. Further ones wait until some are over.
+pub const INCIDENTS_MAX: usize = 2_000;

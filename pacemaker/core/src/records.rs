@@ -11,6 +11,7 @@ pub mod crons;
 pub mod instances;
 pub mod jobs;
 pub mod nodes;
+pub mod notifications;
 pub mod outcome;
 pub mod people;
 pub mod repositories;

@@ -29,6 +29,7 @@ use crate::records::crons::{CronIndex, CronRun, Shortages};
 use crate::records::instances::Instance;
 use crate::records::jobs::JobRecord;
 use crate::records::nodes::{JoinGrant, NodeBrief, NodeRecord};
+use crate::records::notifications::Notifications;
 use crate::records::outcome::Outcome;
 use crate::records::people::{AccessToken, Change, People};
 use crate::records::services::Offers;
@@ -136,6 +137,9 @@ pub struct State {
     /// The certificates of hostnames.
     #[serde(default, skip_serializing_if = "Certificates::are_none")]
     pub(crate) certificates: Certificates,
+    /// Channels for notifications, and their messages.
+    #[serde(default, skip_serializing_if = "Notifications::are_none")]
+    pub(crate) notifications: Notifications,
     /// The audit log, newest last.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
     pub(crate) changes: VecDeque<Change>,

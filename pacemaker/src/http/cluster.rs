@@ -8,6 +8,7 @@ use common::api::cluster::{DOCUMENT, PEER, READY, REMOVE_MEMBER, STATUS, VIEW};
 use common::api::{ClusterStatus, ClusterView};
 use common::id::NodeId;
 use http::StatusCode;
+use pacemaker_client::tls::wall_clock;
 use pacemaker_core::command::{Command, NoteMemberRemoved};
 use pacemaker_core::sightings::Sightings;
 
@@ -80,12 +81,16 @@ async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
         Some(_) => api.leader.sightings().await.unwrap_or_default(),
         None => Sightings::default(),
     };
-    let unreachable = api.replica.read(|state| state.reach_in_words(&sightings));
-    status.problems.extend(unreachable);
-    let of_programs = |state: &pacemaker_core::State| state.problems_of_programs(&sightings);
-    status.problems.extend(api.replica.read(of_programs));
-    let of_instances = |state: &pacemaker_core::State| state.problems_of_instances(&sightings);
-    status.problems.extend(api.replica.read(of_instances));
+    api.replica.read(|state| {
+        let problems = &mut status.problems;
+        problems.extend(state.problems_of_data());
+        problems.extend(state.problems_of_certificates(wall_clock()));
+        problems.extend(state.problems_of_backups(wall_clock()));
+        problems.extend(state.reach_in_words(&sightings));
+        problems.extend(state.problems_of_programs(&sightings));
+        problems.extend(state.problems_of_instances(&sightings));
+        problems.extend(state.problems_of_channels());
+    });
     Ok(status)
 }
 

@@ -1,6 +1,6 @@
 //! Checks every machine for the status of the cluster: its network, its disk and its clock.
 //!
-//! The checks run when the status is requested, so an idle cluster pays nothing for them. Packet loss is measured like
+//! The checks run only when a user or a notification channel needs the status. Packet loss is measured like
 //! `ping`, but with TCP handshakes on the API port, which is open anyway. The kernel completes them, so a busy agent does
 //! not look like a bad cable.
 

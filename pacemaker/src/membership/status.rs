@@ -51,7 +51,7 @@ const LAG_NOTABLE: u64 = 1_000;
 const CERTIFICATE_SHORT: Span = Span::seconds(2 * 3600);
 
 impl Members {
-    /// The group, with the status that every member reports, and everything that is wrong.
+    /// The group, with the status that every member reports, and everything that is wrong with machines.
     pub(crate) async fn status(&self) -> Option<ClusterStatus> {
         let own = self.proposer.group();
         let cluster = self
@@ -118,7 +118,7 @@ impl Members {
         Some(status)
     }
 
-    /// What is wrong with machines and data.
+    /// What is wrong with machines.
     fn other_problems(
         &self,
         findings: &Findings<'_>,
@@ -135,11 +135,6 @@ impl Members {
             &differing.collect(),
         ));
         problems.extend(problems_of_nodes(findings.nodes));
-        self.replica.read(|state| {
-            problems.extend(state.problems_of_data());
-            problems.extend(state.problems_of_certificates(wall_clock()));
-            problems.extend(state.problems_of_backups(wall_clock()));
-        });
         problems
     }
 

@@ -75,7 +75,7 @@ impl DiskSpace {
 }
 
 /// True for commands that a full disk must not prevent: those that end or remove something, those with which the
-/// leader carries out earlier decisions, and those that let users save or delete their own data.
+/// leader carries out earlier decisions, those that notify users, and those that let them save or delete their own data.
 fn is_way_out(command: &Command) -> bool {
     match command {
         Command::Once(Once { command, .. }) => is_way_out(command),
@@ -101,6 +101,8 @@ fn is_way_out(command: &Command) -> bool {
         | Command::NoteRemovedObjects(_)
         | Command::DeleteOldData(_)
         | Command::NoteOldDataDeleted(_)
+        | Command::NoteIncidents(_)
+        | Command::NoteDelivery(_)
         | Command::StartRun(_)
         | Command::NoteTransfer(_)
         | Command::ForgetPackages(_) => true,

@@ -362,6 +362,7 @@ async fn operations(pacemaker: &Pacemaker) -> Vec<(Method, String)> {
             .replace("{version}", "1")
             .replace("{instance}", "1")
             .replace("{node}", "1")
+            .replace("{channel}", "1")
             .replace("{offer}", "small")
             .replace("{repository}", "shop.git")
             .replace("{job}", "1")

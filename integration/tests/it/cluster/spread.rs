@@ -8,6 +8,28 @@ use super::{places, servers};
 
 const SERVING: &str = "heart,router";
 
+/// Checks `pm what-if` while machine 2 has all instances, and machine 1 is the only pacemaker.
+async fn explains_the_losses(cluster: &NamespaceCluster) -> Result<()> {
+    let said = cluster
+        .pm(&["what-if", "lose", "machine-2"])
+        .await?
+        .success()?
+        .stdout;
+    ensure!(
+        said.contains("Type `web` of `web` would be down until"),
+        "{said}"
+    );
+    let loss = cluster
+        .pm(&["what-if", "lose", "1", "--format", "json"])
+        .await?;
+    let loss: NodeLoss = loss.success()?.json()?;
+    ensure!(
+        loss.stops[0].starts_with("Nothing could be changed"),
+        "{loss:?}"
+    );
+    Ok(())
+}
+
 #[tokio::test]
 async fn instances_spread_out_after_an_incident_and_to_a_new_machine_without_a_lost_request()
 -> Result<()> {
@@ -34,23 +56,7 @@ async fn instances_spread_out_after_an_incident_and_to_a_new_machine_without_a_l
     cluster
         .reports(1, &["all its 3 instances on", "`pm cluster rebalance`"])
         .await?;
-    let said = cluster
-        .pm(&["what-if", "lose", "machine-2"])
-        .await?
-        .success()?
-        .stdout;
-    ensure!(
-        said.contains("Type `web` of `web` would be down until"),
-        "{said}"
-    );
-    let loss = cluster
-        .pm(&["what-if", "lose", "1", "--format", "json"])
-        .await?;
-    let loss: NodeLoss = loss.success()?.json()?;
-    ensure!(
-        loss.stops[0].starts_with("Nothing could be changed"),
-        "{loss:?}"
-    );
+    explains_the_losses(&cluster).await?;
     cluster.runs_on("web", 2).await?;
     cluster.all_is_well().await?;
 

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 pub const PLATFORM: &str = "paasmaker";
 
 /// A part of the cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Scope {
     /// The whole cluster.
     Cluster,

@@ -18,6 +18,7 @@ mod lost_data;
 mod names;
 mod nightly;
 mod nodes;
+mod notifications;
 mod packages;
 mod people;
 mod placement;

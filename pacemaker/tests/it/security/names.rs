@@ -52,7 +52,14 @@ impl Names {
         });
         let host = format!("web.{}.{}.localhost", self.application, self.workspace);
         let path = path.replace("{domain}", &host).replace("{hostname}", &host);
-        let numbers = ["{application}", "{job}", "{instance}", "{run}", "{token}"];
+        let numbers = [
+            "{application}",
+            "{job}",
+            "{instance}",
+            "{run}",
+            "{token}",
+            "{channel}",
+        ];
         numbers
             .iter()
             .fold(path, |path, name| path.replace(name, &self.number))
@@ -93,6 +100,10 @@ impl Names {
             (
                 people::SET_ROLE.path,
                 json!({"person": "ada", "role": "viewer", "workspace": workspace}),
+            ),
+            (
+                common::api::notifications::ADD.path,
+                json!({"kind": "slack", "address": "https://localhost/", "scope": {"workspace": workspace}}),
             ),
             (domains::ADD.path, json!({})),
         ];

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use common::api::tokens::CreateToken;
 use common::api::{
     applications, backups, buckets, certificates, changes, cluster, crons, domains, git, imports,
-    instances, jobs, nodes, offers, packages, people, recovery, repositories, routes, runs,
-    runtimes, services, sessions, settings, statistics, tokens, upgrades, why, workspaces,
+    instances, jobs, nodes, notifications, offers, packages, people, recovery, repositories,
+    routes, runs, runtimes, services, sessions, settings, statistics, tokens, upgrades, why,
+    workspaces,
 };
 use common::digest::Digest;
 use common::id::{NodeId, WorkspaceStub};
@@ -161,6 +162,11 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("get", common::api::moves::PLAN.path, User(Viewer)),
     ("post", common::api::moves::START.path, User(Operator)),
     ("get", common::api::moves::LOSS.path, User(Viewer)),
+    ("get", notifications::LIST.path, Anywhere(Viewer)),
+    ("post", notifications::ADD.path, Anywhere(Viewer)),
+    ("delete", notifications::REMOVE.path, Anywhere(Viewer)),
+    ("post", notifications::TEST.path, Anywhere(Viewer)),
+    ("put", notifications::SET_MAIL_SERVER.path, User(Admin)),
     ("delete", cluster::REMOVE_MEMBER.path, User(Admin)),
     ("post", cluster::CREATE_JOIN_TOKEN.path, User(Admin)),
     ("get", workspaces::LIST.path, Anywhere(Viewer)),
@@ -442,6 +448,7 @@ async fn s2_every_endpoint_is_for_those_it_is_for() {
             "{instance}",
             "{run}",
             "{token}",
+            "{channel}",
             "{person}",
         ]
         .iter()

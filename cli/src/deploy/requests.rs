@@ -1,0 +1,94 @@
+//! Says how many requests arrived while the versions were switched, and how many of them failed.
+
+use std::time::Duration;
+
+use common::api::ApplicationView;
+use common::api::statistics::{APPLICATIONS, Statistics, StatisticsQuery};
+use common::job::{Job, StepName};
+use common::time::{Span, Timestamp};
+use tokio::time::{MissedTickBehavior, timeout};
+
+use crate::connection::Connection;
+
+/// The figures of a second are complete up to two seconds later. That is worth waiting for only if the application had
+/// this many requests in the seconds before the switch, …
+const BUSY_REQUESTS: u64 = 10;
+/// … which are so many.
+const SECONDS_BEFORE: u64 = 5;
+/// The longest delay of a deployment that has finished, and the time between two questions.
+const PATIENCE: Duration = Duration::from_secs(3);
+const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Prints the figures, if the application is busy and all routers have answered. A script that asks for JSON does not
+/// wait for them.
+pub(super) async fn tell_requests(
+    connection: &Connection,
+    job: &Job,
+    before: Option<&ApplicationView>,
+) {
+    if connection.output.is_json() || before.is_none_or(|before| before.current.is_none()) {
+        return;
+    }
+    if let Ok(Some((requests, errors))) = timeout(PATIENCE, count(connection, job)).await {
+        let noun = if requests == 1 { "request" } else { "requests" };
+        let (requests, errors) = (with_commas(requests), with_commas(errors));
+        connection.progress.line(&format!(
+            "{requests} {noun} during the switch, {errors} failed"
+        ));
+    }
+}
+
+async fn count(connection: &Connection, job: &Job) -> Option<(u64, u64)> {
+    let began = job
+        .steps
+        .iter()
+        .find(|step| step.name == StepName::Route)?
+        .started?;
+    let ended = job.finished?;
+    let query = StatisticsQuery {
+        application: Some(job.application),
+        last: Some(ended.since(began).0 / 1000 + SECONDS_BEFORE),
+        step: Some(1),
+        by: None,
+    };
+    let mut looks = tokio::time::interval(LOOK_INTERVAL);
+    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        looks.tick().await;
+        let statistics = connection
+            .client
+            .get(&APPLICATIONS, (), &query)
+            .await
+            .ok()?;
+        let (all, _) = sum(&statistics, Timestamp(0), ended);
+        if all < BUSY_REQUESTS || !statistics.silent.is_empty() {
+            return None;
+        }
+        let steps = u64::try_from(statistics.series.first()?.points.len()).ok()?;
+        if statistics.from.after(Span(statistics.step.0 * steps)) > ended {
+            return Some(sum(&statistics, began, ended));
+        }
+    }
+}
+
+/// The requests and errors in the steps that overlap with a period.
+fn sum(statistics: &Statistics, from: Timestamp, until: Timestamp) -> (u64, u64) {
+    let points = statistics
+        .series
+        .iter()
+        .flat_map(|series| (0..).zip(&series.points));
+    let during = points.filter(|(number, _)| {
+        let begin = statistics.from.after(Span(statistics.step.0 * number));
+        begin <= until && begin.after(statistics.step) > from
+    });
+    during.fold((0, 0), |(requests, errors), (_, point)| {
+        (requests + point.requests, errors + point.errors)
+    })
+}
+
+fn with_commas(number: u64) -> String {
+    match number {
+        ..1000 => number.to_string(),
+        _ => format!("{},{:03}", with_commas(number / 1000), number % 1000),
+    }
+}

@@ -1,0 +1,162 @@
+//! Channels for notifications, and the mail server that sends those by email.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{Endpoint, Json, NoQuery};
+use crate::id::{ApplicationId, ApplicationName, ChannelId, WorkspaceStub};
+use crate::person::PersonName;
+use crate::rights::UserRole;
+use crate::secret::Secret;
+
+/// List the channels that the caller may see.
+pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<ChannelView>>> = Endpoint::get(
+    "/v1/channels",
+    "list the channels",
+    "List the channels for notifications",
+)
+.anywhere();
+
+/// Add a channel. Its scope decides which role that takes.
+pub const ADD: Endpoint<(), NoQuery, Json<NewChannel>, Json<ChannelView>> = Endpoint::post(
+    "/v1/channels",
+    "add the channel",
+    "Add a channel for notifications",
+)
+.answers(201)
+.role(UserRole::Viewer)
+.anywhere();
+
+/// Remove a channel, with the messages that wait for it.
+pub const REMOVE: Endpoint<ChannelId, NoQuery, (), ()> = Endpoint::delete(
+    "/v1/channels/{channel}",
+    "remove the channel",
+    "Remove a channel for notifications",
+)
+.answers(204)
+.role(UserRole::Viewer)
+.anywhere();
+
+/// Send a test message, and wait until the receiver has accepted it.
+pub const TEST: Endpoint<ChannelId, NoQuery, (), ()> = Endpoint::post(
+    "/v1/channels/{channel}/test",
+    "send a test message",
+    "Send a test message to a channel",
+)
+.key(false)
+.answers(204)
+.role(UserRole::Viewer)
+.anywhere();
+
+/// Set the server that sends all email.
+pub const SET_MAIL_SERVER: Endpoint<(), NoQuery, Json<MailServerRequest>, ()> = Endpoint::put(
+    "/v1/mail-server",
+    "set the mail server",
+    "Set the server that sends notifications by email",
+)
+.answers(204)
+.role(UserRole::Admin);
+
+/// The format of a channel's messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ChannelKind {
+    /// Email, through the cluster's mail server.
+    Email,
+    /// An incoming webhook of Slack.
+    Slack,
+    /// An incoming webhook of Mattermost.
+    Mattermost,
+    /// A webhook of Discord.
+    Discord,
+    /// A workflow of Microsoft Teams.
+    Teams,
+    /// `sendMessage` of a Telegram bot, with `chat_id` in the query.
+    Telegram,
+    /// A topic of ntfy.
+    Ntfy,
+    /// Any program, which gets a [`Notification`] as JSON.
+    Webhook,
+}
+
+/// What a channel is told about.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ChannelScope {
+    /// Everything that the calling user may see, now and later.
+    User,
+    /// One application.
+    Application(ApplicationId),
+    /// The applications of a workspace.
+    Workspace(WorkspaceStub),
+    /// All applications, and the machines.
+    Cluster,
+}
+
+/// The request to add a channel.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewChannel {
+    /// The format.
+    pub kind: ChannelKind,
+    /// The email address, or the webhook's URL, which is never shown again.
+    pub address: Secret,
+    /// What it is told about.
+    pub scope: ChannelScope,
+}
+
+/// A channel.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ChannelView {
+    /// Its ID.
+    pub id: ChannelId,
+    /// The format.
+    pub kind: ChannelKind,
+    /// The email address, or the host of the URL.
+    pub receiver: String,
+    /// The user whose own channel it is.
+    pub user: Option<PersonName>,
+    /// The workspace that it is limited to.
+    pub workspace: Option<WorkspaceStub>,
+    /// The application that it is limited to.
+    pub application: Option<ApplicationName>,
+    /// Who added it.
+    pub by: Option<String>,
+    /// Messages that have not been delivered yet.
+    pub waiting: u64,
+    /// Messages that were given up.
+    pub dropped: u64,
+    /// Why the last attempt failed, unless a later one succeeded.
+    pub failure: Option<String>,
+}
+
+/// The request to set the mail server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct MailServerRequest {
+    /// `smtp://HOST[:PORT]` for STARTTLS, or `smtps://HOST[:PORT]`.
+    pub url: String,
+    /// The sender's address.
+    pub from: String,
+    /// The name to log in with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// Its password.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<Secret>,
+}
+
+/// A message about one cause.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Notification {
+    /// Identifies the cause: the same in the message that it is over.
+    pub cause: String,
+    /// True if the problem is over.
+    pub is_over: bool,
+    /// What has happened, in one line.
+    pub title: String,
+    /// The reason, and the command that helps.
+    pub text: String,
+    /// The last lines of the output; may be empty.
+    pub output: String,
+}

@@ -1,0 +1,270 @@
+//! Notifications arrive at real receivers: in every format, once per cause, and also if the leader dies.
+
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use common::api::notifications::{ChannelView, Notification};
+use integration::{DevProcess, PmOutput, TestApp, eventually};
+use serde::Deserialize;
+use serde_json::Value;
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+
+use crate::support::deploy;
+
+/// Debian's packages are installed for this Python.
+const PYTHON: &str = "/usr/bin/python3";
+
+/// An HTTP server and an SMTP server.
+pub(crate) struct Receivers {
+    directory: TempDir,
+    http: String,
+    smtp: String,
+    _process: Child,
+}
+
+/// A message that has arrived.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Received {
+    to: String,
+    id: String,
+    pub(crate) body: String,
+}
+
+impl Receivers {
+    /// None without `aiosmtpd`.
+    pub(crate) async fn start(address: &str) -> Result<Option<Self>> {
+        let found = Command::new(PYTHON)
+            .args(["-c", "import aiosmtpd"])
+            .output()
+            .await;
+        if !found.is_ok_and(|output| output.status.success()) {
+            println!("SKIPPED: notifications need the package python3-aiosmtpd");
+            return Ok(None);
+        }
+        let directory = tempfile::tempdir()?;
+        let mut command = Command::new(PYTHON);
+        command.args(["-c", include_str!("notifications/receivers.py"), address]);
+        let process = command.arg(directory.path()).kill_on_drop(true).spawn()?;
+        let [http, smtp]: [u16; 2] = eventually("the receivers listen", || async {
+            serde_json::from_slice(&std::fs::read(directory.path().join("ports")).ok()?).ok()
+        })
+        .await?;
+        Ok(Some(Self {
+            http: format!("http://{address}:{http}"),
+            smtp: format!("smtp://{address}:{smtp}"),
+            directory,
+            _process: process,
+        }))
+    }
+
+    /// Adds a channel that leads to `path`; `arguments` follow `pm notify add`.
+    pub(crate) async fn add(
+        &self,
+        logins: &Path,
+        path: &str,
+        arguments: &[&str],
+    ) -> Result<PmOutput> {
+        let arguments = [&["notify", "add"], arguments].concat();
+        PmOutput::with_input(logins, &arguments, &format!("{}{path}\r\n", self.http)).await
+    }
+
+    /// The file whose presence makes the HTTP server refuse everything.
+    pub(crate) fn closed(&self) -> std::path::PathBuf {
+        self.directory.path().join("closed")
+    }
+
+    /// What has arrived at a path or an email address.
+    pub(crate) fn at(&self, to: &str) -> Vec<Received> {
+        let text =
+            std::fs::read_to_string(self.directory.path().join("received")).unwrap_or_default();
+        let all = text
+            .lines()
+            .filter_map(|line| serde_json::from_str::<Received>(line).ok());
+        all.filter(|one| one.to.starts_with(to)).collect()
+    }
+
+    /// Waits for a message with these words, and returns it.
+    pub(crate) async fn wait_for(&self, to: &str, words: &str) -> Result<Received> {
+        eventually(&format!("{to} gets `{words}`"), || async {
+            self.at(to)
+                .into_iter()
+                .find(|one| one.body.contains(words) || one.to.contains(words))
+        })
+        .await
+    }
+}
+
+/// A site whose build prints something that chats could take for markup, and fails.
+pub(crate) fn broken(name: &str) -> Result<TestApp> {
+    let mut site = TestApp::site(name, "never")?;
+    site.prepare(&["echo 'no module <!channel> ``` é'; exit 3"])?;
+    Ok(site)
+}
+
+/// Adds a channel of every kind that covers `shop`, and a ninth for `blog`.
+async fn add_channels(dev: &DevProcess, receivers: &Receivers) -> Result<()> {
+    let logins = dev.config_home();
+    let email = ["notify", "add", "email", "ops@example.com"];
+    ensure!(
+        dev.pm(&email)
+            .await?
+            .failure()?
+            .stderr
+            .contains("pm notify mail-server")
+    );
+    let server = [
+        "notify",
+        "mail-server",
+        &receivers.smtp,
+        "--from",
+        "Paasmaker <pm@example.com>",
+    ];
+    dev.pm(&server).await?.success()?;
+    dev.pm(&email).await?.success()?;
+    for kind in [
+        "slack",
+        "mattermost",
+        "discord",
+        "teams",
+        "telegram",
+        "ntfy",
+        "webhook",
+    ] {
+        let path = format!("/{kind}/s3cret?chat_id=-7");
+        receivers
+            .add(&logins, &path, &[kind, "--app", "shop"])
+            .await?
+            .success()?;
+    }
+    receivers
+        .add(&logins, "/blog", &["webhook", "--app", "blog"])
+        .await?
+        .success()?;
+
+    Ok(())
+}
+
+/// Checks the message about the deployment of [`broken`] at every receiver.
+async fn check_formats(receivers: &Receivers) -> Result<()> {
+    let title = "default/shop: the deployment of version 2 failed";
+    for (to, pointer, expected) in [
+        ("/slack", "/text", "&lt;!channel&gt; ''' é"),
+        ("/mattermost", "/text", "< !channel> ''' é"),
+        ("/discord", "/content", "Version 1 stays current"),
+        (
+            "/teams",
+            "/attachments/0/content/body/1/inlines/0/text",
+            "pm job follow",
+        ),
+        ("/telegram", "/chat_id", "-7"),
+        ("/webhook", "/output", "no module <!channel> ``` é"),
+    ] {
+        let body: Value = serde_json::from_str(&receivers.wait_for(to, title).await?.body)?;
+        let found = body.pointer(pointer).and_then(Value::as_str);
+        ensure!(
+            found.is_some_and(|text| text.contains(expected)),
+            "{to}: {body}"
+        );
+    }
+    ensure!(
+        receivers
+            .wait_for("/ntfy", "no module")
+            .await?
+            .to
+            .contains("title=default%2Fshop")
+    );
+    let mail = receivers.wait_for("ops@", title).await?;
+    ensure!(
+        mail.body.contains("no module <!channel> ``` é") && mail.id.ends_with("@example.com>"),
+        "{mail:?}"
+    );
+
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_failed_deployment_is_reported_in_every_format_and_so_is_its_end() -> Result<()> {
+    let Some(receivers) = Receivers::start("127.0.0.1").await? else {
+        return Ok(());
+    };
+    let dev = DevProcess::start().await?;
+    for name in ["shop", "blog"] {
+        deploy(&dev, &TestApp::site(name, "one")?).await?;
+    }
+    add_channels(&dev, &receivers).await?;
+
+    dev.pm(&["deploy", broken("shop")?.argument()?])
+        .await?
+        .failure()?;
+
+    check_formats(&receivers).await?;
+
+    deploy(&dev, &TestApp::site("shop", "two")?).await?;
+
+    let over: Notification =
+        serde_json::from_str(&receivers.wait_for("/webhook", "Resolved").await?.body)?;
+    ensure!(
+        over.is_over && receivers.at("/webhook")[0].body.contains(&over.cause),
+        "{over:?}"
+    );
+    ensure!(receivers.at("/webhook").len() == 2 && receivers.at("/blog").is_empty());
+    dev.pm(&["notify", "test", "9"]).await?.success()?;
+    ensure!(receivers.at("/blog").len() == 1);
+    std::fs::write(receivers.closed(), "")?;
+    let refused = dev.pm(&["notify", "test", "9"]).await?.failure()?.stderr;
+    ensure!(refused.contains("responded with 503"), "{refused}");
+    let listed = dev
+        .pm(&["notify", "list", "--format", "json"])
+        .await?
+        .success()?;
+    ensure!(listed.json::<Vec<ChannelView>>()?.len() == 9);
+    let audit = dev.pm(&["audit"]).await?.success()?.stdout;
+    for text in [
+        listed.stdout,
+        audit,
+        std::fs::read_to_string(dev.data().join("pm.log"))?,
+    ] {
+        ensure!(!text.contains("s3cret"), "{text}");
+    }
+    dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_end_of_a_deployment_counts_the_requests_during_the_switch() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    deploy(&dev, &TestApp::site("shop", "one")?).await?;
+    let load = dev.load(&DevProcess::host("shop"), 1)?;
+    eventually("the requests are in the statistics", || async {
+        let top: Value = dev
+            .pm(&["top", "--format", "json"])
+            .await
+            .ok()?
+            .json()
+            .ok()?;
+        let mut points = top["series"][0]["points"].as_array()?.iter();
+        points
+            .any(|point| point["requests"].as_u64() > Some(10))
+            .then_some(())
+    })
+    .await?;
+
+    let said = dev
+        .pm(&["deploy", TestApp::site("shop", "two")?.argument()?])
+        .await?
+        .success()?
+        .stderr;
+
+    let tally = load.stop().await;
+    let line = said
+        .lines()
+        .find_map(|line| line.strip_suffix(" requests during the switch, 0 failed"));
+    let count = line.and_then(|count| count.replace(',', "").parse::<u64>().ok());
+    ensure!(
+        count.is_some_and(|count| (1..tally.answered).contains(&count)),
+        "{said}"
+    );
+    dev.passed();
+    Ok(())
+}

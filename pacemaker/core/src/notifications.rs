@@ -1,0 +1,15 @@
+//! Notifications: one message for each problem, and one when it is over.
+//!
+//! ```text
+//! state, machines, statistics ──► alerts ──NoteIncidents──► each channel's outbox ──sent──► NoteDelivery
+//! ```
+//! An [`Alert`] is a problem that exists now. The leader finds them again and again, and records only the differences.
+//! Messages are in the log before they are sent, so a new leader continues where the last one stopped.
+
+mod alerts;
+pub(crate) mod channels;
+mod figures;
+pub(crate) mod incidents;
+
+pub use self::alerts::Alert;
+pub use self::figures::{Traffic, disk_forecast, forecast_cause};

@@ -1,0 +1,334 @@
+//! The problems that the state shows: failed deployments, crons and backups, instances that are down, and certificates.
+
+use std::collections::BTreeMap;
+
+use common::api::notifications::Notification;
+use common::id::{ApplicationId, NodeId};
+use common::instance::InstanceState;
+use common::job::{Job, JobKind, JobState};
+use common::node::NodeState;
+use common::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::limits::MESSAGE_MAX_BYTES;
+use crate::records::applications::Application;
+use crate::records::crons::RunPhase;
+use crate::records::instances::Instance;
+use crate::records::people::{PLATFORM, Scope};
+use crate::state::State;
+use crate::text::{head, tail};
+
+/// The lines of output in a message, and their bytes: Discord takes 2,000 characters for everything.
+const OUTPUT_LINES: usize = 10;
+const OUTPUT_BYTES: usize = 700;
+const TITLE_BYTES: usize = 200;
+/// Restarts after which an instance keeps restarting. Good programs crash once or twice.
+const RESTARTS_NOTABLE: u32 = 3;
+/// The cause of problems that name no machine.
+const CLUSTER: &str = "cluster";
+
+/// A problem that exists now.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Alert {
+    /// What it concerns.
+    pub place: Scope,
+    /// When it happened, if it is an event and not a condition. It is reported at once then, and a later event with
+    /// the same cause is reported again.
+    pub event: Option<Timestamp>,
+    /// True for an outage. It is reported even if a milder problem with the same cause was.
+    pub is_outage: bool,
+    /// Its message.
+    pub notification: Notification,
+}
+
+impl Alert {
+    pub(super) fn new(place: Scope, cause: String, title: &str, text: &str) -> Self {
+        let notification = Notification {
+            cause,
+            title: head(title, TITLE_BYTES),
+            text: head(text, MESSAGE_MAX_BYTES),
+            ..Notification::default()
+        };
+        Self {
+            place,
+            event: None,
+            is_outage: false,
+            notification,
+        }
+    }
+
+    fn with_output(mut self, output: &str) -> Self {
+        let lines: Vec<&str> = output.lines().collect();
+        let last = lines
+            .get(lines.len().saturating_sub(OUTPUT_LINES)..)
+            .unwrap_or_default();
+        self.notification.output = tail(&last.join("\n"), OUTPUT_BYTES);
+        self
+    }
+
+    pub(super) fn outage_if(self, is_outage: bool) -> Self {
+        Self { is_outage, ..self }
+    }
+
+    fn at(self, event: Timestamp) -> Self {
+        Self {
+            event: Some(event),
+            ..self
+        }
+    }
+}
+
+impl State {
+    /// The problems of applications and certificates. `now` is the wall clock.
+    #[must_use]
+    pub fn alerts(&self, now: Timestamp) -> Vec<Alert> {
+        let is_deployment = |job: &&Job| {
+            matches!(
+                job.kind,
+                JobKind::Deploy | JobKind::Promote | JobKind::Rollback
+            ) && matches!(job.state, JobState::Failed | JobState::Succeeded)
+        };
+        let jobs = self
+            .jobs
+            .values()
+            .map(|record| &record.job)
+            .filter(is_deployment);
+        let last: BTreeMap<_, _> = jobs.clone().map(|job| (job.application, job)).collect();
+        let succeeded = jobs.filter(|job| job.state == JobState::Succeeded);
+        let current: BTreeMap<_, _> = succeeded.map(|job| (job.application, job)).collect();
+        let failures = last.values().filter_map(|job| self.failed_deployment(job));
+        let rollbacks = current.values().filter_map(|job| self.rolled_back(job));
+        let mut alerts: Vec<Alert> = failures.chain(rollbacks).collect();
+        for application in self.applications.values() {
+            alerts.extend(self.unwell(application));
+            alerts.extend(self.failed_schedules(application, now));
+        }
+        alerts.extend(self.problems_of_certificates(now).iter().map(|problem| {
+            let (subject, _) = problem.split_once(" expires ").unwrap_or((problem, ""));
+            let cause = format!("certificate/{}", head(subject, TITLE_BYTES));
+            Alert::new(
+                Scope::Cluster,
+                cause,
+                &format!("{subject} expires soon"),
+                problem,
+            )
+        }));
+        alerts
+    }
+
+    /// One alert for each machine that these sentences of the cluster's status name first. A dead machine has several
+    /// sentences, and also explains those about the whole group.
+    #[must_use]
+    pub fn alerts_of_machines(&self, problems: &[String]) -> Vec<Alert> {
+        let mut by_node: BTreeMap<Option<NodeId>, Vec<&str>> = BTreeMap::new();
+        for problem in problems {
+            by_node
+                .entry(first_node(problem))
+                .or_default()
+                .push(problem);
+        }
+        let is_reported = self.notifications.incidents.contains_key(CLUSTER);
+        let general = if by_node.len() > 1 && !is_reported {
+            by_node.remove(&None)
+        } else {
+            None
+        };
+        let alerts = by_node.into_iter().map(|(node, sentences)| {
+            let text = [sentences, general.clone().unwrap_or_default()]
+                .concat()
+                .join("\n");
+            let (cause, subject) = match node {
+                Some(node) => (format!("node/{node}"), self.node_in_words(node)),
+                None => (CLUSTER.to_owned(), "the cluster".to_owned()),
+            };
+            let text = format!("{text}\n`pm cluster status` shows the present state.");
+            let node = node.and_then(|node| self.nodes.get(&node));
+            let is_down = node.is_some_and(|one| one.node.state == NodeState::Down);
+            let title = format!("There is a problem with {subject}");
+            Alert::new(Scope::Cluster, cause, &title, &text).outage_if(is_down)
+        });
+        alerts.collect()
+    }
+
+    /// An alert about an application, or about the application that uses a managed server.
+    pub(super) fn alert(
+        &self,
+        id: ApplicationId,
+        cause: &str,
+        what: &str,
+        text: &str,
+    ) -> Option<Alert> {
+        let served = self.applications.get(&id)?.serves.as_ref();
+        let owner = served.map_or(id, |served| served.application);
+        let (name, workspace) = self.application_name(owner)?;
+        let part = served.map_or_else(String::new, |served| {
+            format!("database {} ", served.service)
+        });
+        let cause = cause_of(id, cause);
+        let title = format!("{workspace}/{name}: {part}{what}");
+        Some(Alert::new(Scope::Application(owner), cause, &title, text))
+    }
+
+    fn failed_deployment(&self, job: &Job) -> Option<Alert> {
+        let failure = job.failure.as_ref()?;
+        let current = self.applications.get(&job.application)?.current;
+        let running = current.map_or_else(String::new, |current| {
+            format!("Version {current} stays current. ")
+        });
+        let text = format!(
+            "{}\n{running}`pm job follow {}` shows the whole output.",
+            failure.message, job.id
+        );
+        let what = format!("the deployment of version {} failed", job.version_number);
+        let alert = self.alert(job.application, "deployment", &what, &text)?;
+        Some(alert.with_output(&failure.output_tail).at(job.finished?))
+    }
+
+    /// The alert about an application's last successful job, if that was a rollback by the platform.
+    fn rolled_back(&self, job: &Job) -> Option<Alert> {
+        if job.kind != JobKind::Rollback || job.by.as_deref() != Some(PLATFORM) {
+            return None;
+        }
+        let application = self.applications.get(&job.application)?;
+        let current = job.version_number;
+        let mut newer = application
+            .versions
+            .values()
+            .rev()
+            .take_while(|one| one.number > current);
+        let (version, reason) = newer.find_map(|one| Some((one, one.retreat.as_ref()?)))?;
+        let typed = self.typed(application.id);
+        let text = format!(
+            "{reason}\nVersion {current} is current again. `pm logs {typed}` shows the output."
+        );
+        let what = format!("version {} was rolled back automatically", version.number);
+        Some(
+            self.alert(application.id, "rollback", &what, &text)?
+                .at(job.finished?),
+        )
+    }
+
+    /// The worst condition of each type: down, restarting, or overloaded. They share a cause, because one turns into
+    /// the other.
+    fn unwell(&self, application: &Application) -> Vec<Alert> {
+        let Some(version) = application.current_version() else {
+            return Vec::new();
+        };
+        let advice = application.serves.as_ref().map_or_else(
+            || format!("why {}", self.typed(application.id)),
+            |served| {
+                format!(
+                    "service show {} {}",
+                    self.typed(served.application),
+                    served.service
+                )
+            },
+        );
+        let types = version
+            .spec
+            .instance_types
+            .iter()
+            .filter(|spec| version.quantity(&spec.name) > 0);
+        let alerts = types.filter_map(|spec| {
+            let instances = || {
+                self.instances_of(version)
+                    .filter(|one| one.assigned && one.instance_type == spec.name)
+            };
+            let runs = |one: &Instance| one.seen.state == InstanceState::Running;
+            let kind = if spec.standalone { "worker" } else { "type" };
+            let cause = format!("{kind}/{}", spec.name);
+            let incidents = &self.notifications.incidents;
+            let is_reported = incidents.contains_key(&cause_of(application.id, &cause));
+            let is_paused = (application.is_held || application.handover) && !is_reported;
+            let is_down = !instances().any(runs) && !is_paused;
+            let failure = instances().find_map(|one| one.seen.failure.as_ref());
+            let crashed = failure.map(|failure| failure.message.clone());
+            let (what, reason) = if instances().any(|one| one.seen.restarts >= RESTARTS_NOTABLE) {
+                ("keeps restarting", crashed.unwrap_or_default())
+            } else if is_down {
+                (
+                    "is down",
+                    crashed.unwrap_or_else(|| "No instance is running.".to_owned()),
+                )
+            } else {
+                let slow = instances().find(|one| one.is_overloaded())?;
+                (
+                    "is too slow",
+                    format!("It is {}.", self.overload_advice(slow)),
+                )
+            };
+            let what = if application.serves.is_some() {
+                what.to_owned()
+            } else {
+                format!("{} {what}", spec.name)
+            };
+            let text = format!("{reason}\n`pm {advice}` explains its state.");
+            let alert = self.alert(application.id, &cause, &what, &text)?;
+            let alert = alert.outage_if(is_down);
+            Some(alert.with_output(failure.map_or("", |failure| &failure.output_tail)))
+        });
+        alerts.collect()
+    }
+
+    /// Crons whose last run failed or was missed, and backups that failed or are overdue.
+    fn failed_schedules(&self, application: &Application, now: Timestamp) -> Vec<Alert> {
+        let (id, typed) = (application.id, self.typed(application.id));
+        let active = application
+            .crons
+            .iter()
+            .filter(|(_, record)| record.policy.is_some());
+        let crons = active.filter_map(|(cron, record)| {
+            let last = record
+                .runs
+                .iter()
+                .next_back()
+                .and_then(|run| self.cron_runs.get(run));
+            let (what, why) = match last.filter(|run| run.phase == RunPhase::Missed) {
+                Some(run) => ("was missed", run.words.clone()),
+                None if record.failures > 0 => ("failed", self.last_words(record)),
+                None => return None,
+            };
+            let text = format!("{why}\n`pm cron history {typed} {cron}` shows its runs.");
+            self.alert(
+                id,
+                &format!("cron/{cron}"),
+                &format!("cron {cron} {what}"),
+                &text,
+            )
+        });
+        let backups = self
+            .failing_backups(id, now)
+            .into_iter()
+            .filter_map(|backup| {
+                let state = if backup.failure.is_some() {
+                    "failed"
+                } else {
+                    "is overdue"
+                };
+                let (service, text) = (&backup.service, backup.in_words(&typed, now));
+                self.alert(
+                    id,
+                    &format!("backup/{service}"),
+                    &format!("the backup of {service} {state}"),
+                    &text,
+                )
+            });
+        crons.chain(backups).collect()
+    }
+}
+
+fn cause_of(application: ApplicationId, part: &str) -> String {
+    format!("application/{application}/{part}")
+}
+
+/// The first node that a sentence names, as `node 4 (name)`.
+fn first_node(sentence: &str) -> Option<NodeId> {
+    let lower = sentence.to_ascii_lowercase();
+    let mut numbers = lower
+        .split("node ")
+        .skip(1)
+        .filter_map(|rest| rest.split_once(" ("));
+    numbers
+        .find_map(|(number, _)| number.parse().ok())
+        .map(NodeId)
+}

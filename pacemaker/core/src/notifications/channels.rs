@@ -1,0 +1,204 @@
+//! Adding, removing and listing channels, and setting the mail server.
+
+use std::collections::VecDeque;
+
+use common::api::notifications::{ChannelKind, ChannelView};
+use common::id::ChannelId;
+use common::rights::UserRole;
+use serde::{Deserialize, Serialize};
+
+use crate::limits::{CHANNELS_MAX, CHANNELS_PER_AUTHOR_MAX};
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::notifications::{Channel, MailServer, Notifications, Subscription};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::people::Scope;
+use crate::state::State;
+use crate::text::check_text;
+use crate::transition::Transition;
+
+/// Adds a channel. Adding the same one again changes nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddChannel(pub Subscription);
+
+impl LogCommand for AddChannel {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::NOTIFICATIONS)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        Some(note("added", &self.0))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let state = &*change.state;
+        check_text("the receiver of a channel", &self.0.receiver)?;
+        if self.0.kind == ChannelKind::Email && state.notifications.mail_server.is_none() {
+            let why = "the cluster has no mail server: an administrator sets one with `pm notify mail-server`";
+            return Err(reject(RejectionCode::Invalid, why));
+        }
+        if state.channel_of(&self.0).is_some() {
+            return Ok(Outcome::Done);
+        }
+        let own = state
+            .channels()
+            .filter(|(_, one)| one.by == change.by)
+            .count();
+        if state.channels().count() >= CHANNELS_MAX || own >= CHANNELS_PER_AUTHOR_MAX {
+            let why = format!(
+                "a cluster has at most {CHANNELS_MAX} channels, and {CHANNELS_PER_AUTHOR_MAX} from one user: remove some"
+            );
+            return Err(reject(RejectionCode::LimitExceeded, why));
+        }
+        let channel = Channel {
+            subscription: self.0.clone(),
+            created: change.now(),
+            by: change.by.clone(),
+            outbox: VecDeque::new(),
+            dropped: 0,
+            failure: None,
+        };
+        let alive: Vec<ChannelId> = state.channels().map(|(id, _)| id).collect();
+        let all = &mut change.state.notifications;
+        all.channels.retain(|id, _| alive.contains(id));
+        all.last_channel = all.last_channel.saturating_add(1);
+        all.channels.insert(ChannelId(all.last_channel), channel);
+        Ok(Outcome::Done)
+    }
+}
+
+/// Removes a channel with its messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveChannel(pub ChannelId);
+
+impl LogCommand for RemoveChannel {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::NOTIFICATIONS)
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditNote> {
+        Some(note("removed", &state.channel(self.0)?.subscription))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        change.state.notifications.channels.remove(&self.0);
+        Ok(Outcome::Done)
+    }
+}
+
+fn note(verb: &str, subscription: &Subscription) -> AuditNote {
+    let text = format!("{verb} notifications to {}", subscription.receiver);
+    match subscription.user {
+        Some(_) => AuditNote::access(text),
+        None => AuditNote::new(subscription.scope, text),
+    }
+}
+
+/// Sets the server that sends email.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetMailServer(pub MailServer);
+
+impl LogCommand for SetMailServer {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::NOTIFICATIONS)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        Some(AuditNote::cluster(format!(
+            "set the mail server to {}",
+            self.0.url
+        )))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        check_text("the URL of the mail server", &self.0.url)?;
+        check_text("the sender's address", &self.0.from)?;
+        change.state.notifications.mail_server = Some(self.0.clone());
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// Everything about notifications.
+    #[must_use]
+    pub fn notifications(&self) -> &Notifications {
+        &self.notifications
+    }
+
+    /// The channels, except those of deleted users, workspaces and applications.
+    pub fn channels(&self) -> impl Iterator<Item = (ChannelId, &Channel)> {
+        let all = self.notifications.channels.keys();
+        all.filter_map(|id| Some((*id, self.channel(*id)?)))
+    }
+
+    /// A channel, unless its user, workspace or application was deleted.
+    #[must_use]
+    pub fn channel(&self, id: ChannelId) -> Option<&Channel> {
+        let channel = self.notifications.channels.get(&id)?;
+        // A user who was invited later under the same name may be another person.
+        let has_user = channel.subscription.user.as_ref().is_none_or(|name| {
+            self.people
+                .persons
+                .get(name)
+                .is_some_and(|user| user.created <= channel.created)
+        });
+        (has_user && self.has_place(channel.subscription.scope)).then_some(channel)
+    }
+
+    /// The channel with this subscription.
+    #[must_use]
+    pub fn channel_of(&self, subscription: &Subscription) -> Option<ChannelId> {
+        let found = self
+            .channels()
+            .find(|(_, one)| one.subscription == *subscription);
+        found.map(|(id, _)| id)
+    }
+
+    /// A channel as the API shows it.
+    #[must_use]
+    pub fn channel_view(&self, id: ChannelId) -> Option<ChannelView> {
+        let channel = self.channel(id)?;
+        let (workspace, application) = self.place_in_words(channel.subscription.scope);
+        Some(ChannelView {
+            id,
+            kind: channel.subscription.kind,
+            receiver: channel.subscription.receiver.clone(),
+            user: channel.subscription.user.clone(),
+            workspace,
+            application,
+            by: channel.by.clone(),
+            waiting: u64::try_from(channel.outbox.len()).unwrap_or(u64::MAX),
+            dropped: channel.dropped,
+            failure: channel.failure.clone(),
+        })
+    }
+
+    /// True if a channel may be told about something at this place.
+    #[must_use]
+    pub fn concerns(&self, subscription: &Subscription, place: Scope) -> bool {
+        let may_see = |name| {
+            let grants = self
+                .people
+                .persons
+                .get(name)
+                .map(|user| self.grants_of(user));
+            let mut grants = grants.into_iter().flatten();
+            grants.any(|grant| grant.role >= UserRole::Viewer && self.covers(grant.scope, place))
+        };
+        self.covers(subscription.scope, place) && subscription.user.as_ref().is_none_or(may_see)
+    }
+
+    /// One sentence for each channel whose messages cannot be delivered.
+    #[must_use]
+    pub fn problems_of_channels(&self) -> Vec<String> {
+        let shared = self
+            .channels()
+            .filter(|(_, one)| one.subscription.user.is_none());
+        let problems = shared.filter_map(|(id, channel)| {
+            let (receiver, failure) = (&channel.subscription.receiver, channel.failure.as_ref()?);
+            Some(format!(
+                "Notifications to {receiver} fail: {failure}. `pm notify test {id}` tries again."
+            ))
+        });
+        problems.collect()
+    }
+}

@@ -1,0 +1,161 @@
+//! The problems that statistics show: errors, slow responses, and disks that are filling up.
+
+use common::api::statistics::NodeSeries;
+use common::id::{ApplicationId, NodeId};
+use common::time::Span;
+
+use super::Alert;
+use crate::records::people::Scope;
+use crate::state::State;
+
+/// Fewer failed or slow requests than this in a minute are not worth waking a person.
+const REQUESTS_NOTABLE: u64 = 10;
+/// An application returns errors if more than one request in this many fails.
+const ERROR_RATIO: u64 = 20;
+/// An application is slow if half of its requests take longer, in microseconds.
+const SLOW_US: u64 = 3_000_000;
+/// A disk is reported if it will be full within this many days: enough to order a larger one.
+const FORECAST_DAYS: u64 = 14;
+const DAY: Span = Span::seconds(24 * 3_600);
+
+/// The requests to an application in the last minute.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Traffic {
+    /// All requests.
+    pub requests: u64,
+    /// Those that failed.
+    pub errors: u64,
+    /// Their median duration, in microseconds.
+    pub median_us: u64,
+}
+
+impl State {
+    /// The alert about an application's requests, if they fail or are slow.
+    #[must_use]
+    pub fn alert_of_traffic(&self, id: ApplicationId, traffic: Traffic) -> Option<Alert> {
+        let Traffic {
+            requests,
+            errors,
+            median_us,
+        } = traffic;
+        let typed = self.typed(id);
+        if errors >= REQUESTS_NOTABLE && errors.saturating_mul(ERROR_RATIO) > requests {
+            let text = format!(
+                "{errors} of {requests} requests failed in the last minute.\n`pm logs {typed}` shows its output."
+            );
+            return Some(
+                self.alert(id, "requests", "requests fail", &text)?
+                    .outage_if(true),
+            );
+        }
+        if requests < REQUESTS_NOTABLE || median_us < SLOW_US {
+            return None;
+        }
+        let seconds = median_us / 1_000_000;
+        let text = format!(
+            "Half of the {requests} requests in the last minute took more than {seconds} s.\n`pm top {typed}` shows its instances."
+        );
+        self.alert(id, "requests", "requests are slow", &text)
+    }
+}
+
+/// The cause of the forecast for a node.
+#[must_use]
+pub fn forecast_cause(node: NodeId) -> String {
+    format!("forecast/{node}")
+}
+
+/// The alert about a disk that will soon be full. `step` is the time between two points.
+///
+/// The rate is the median of the changes from day to day. So neither a nightly backup that is deleted again nor one large
+/// upload looks like a trend.
+#[must_use]
+pub fn disk_forecast(series: &NodeSeries, step: Span) -> Option<Alert> {
+    let per_day = usize::try_from(DAY.0.checked_div(step.0)?).ok()?;
+    let free: Vec<Option<u64>> = series
+        .points
+        .iter()
+        .map(|point| point.cpu_milli.map(|_| point.disk_free))
+        .collect();
+    let pairs = free.iter().zip(free.iter().skip(per_day));
+    let mut losses: Vec<u64> = pairs
+        .filter_map(|(before, after)| Some((*before)?.saturating_sub((*after)?)))
+        .collect();
+    // With less than three days of figures, one step would be in most of the pairs.
+    if losses.len() <= per_day.saturating_mul(2) {
+        return None;
+    }
+    losses.sort_unstable();
+    let loss = *losses.get(losses.len() / 2)?;
+    // The low of a whole day, or a nightly backup would start and end the alert every day.
+    let left = *free.iter().rev().flatten().take(per_day).min()?;
+    let days = left
+        .checked_div(loss)
+        .filter(|days| *days <= FORECAST_DAYS)?;
+    let when = match days {
+        0 | 1 => "within two days".to_owned(),
+        _ => format!("in {days} days"),
+    };
+    let title = format!("The disk of {} will be full {when}", series.name);
+    let text = format!(
+        "It has {} MB free, and loses {} MB per day.\n`pm cluster disk` shows what takes the space.",
+        left / 1_000_000,
+        loss / 1_000_000
+    );
+    Some(Alert::new(
+        Scope::Cluster,
+        forecast_cause(series.node),
+        &title,
+        &text,
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use common::api::statistics::NodePoint;
+
+    use super::*;
+
+    /// The title of the forecast for these free gigabytes, two figures per day.
+    fn forecast(gigabytes: &[u64]) -> Option<String> {
+        let point = |free: &u64| NodePoint {
+            cpu_milli: Some(0),
+            memory: 0,
+            disk_free: free.saturating_mul(1_000_000_000),
+        };
+        let series = NodeSeries {
+            node: NodeId(2),
+            name: "web-2".to_owned(),
+            cores_milli: 0,
+            memory_size: 0,
+            disk_size: 0,
+            points: gigabytes.iter().map(point).collect(),
+        };
+        disk_forecast(&series, Span::seconds(43_200)).map(|alert| alert.notification.title)
+    }
+
+    #[test]
+    fn only_a_steady_loss_is_a_trend() {
+        let steady = forecast(&[30, 29, 28, 27, 26, 25, 24]);
+        assert_eq!(
+            steady.as_deref(),
+            Some("The disk of web-2 will be full in 12 days")
+        );
+        assert_eq!(
+            forecast(&[90, 89, 88, 87, 86, 85, 84]),
+            None,
+            "too far ahead"
+        );
+        assert_eq!(
+            forecast(&[50, 50, 50, 50, 9, 9, 9]),
+            None,
+            "one large upload"
+        );
+        assert_eq!(
+            forecast(&[20, 5, 20, 5, 20, 5, 20]),
+            None,
+            "a nightly backup"
+        );
+        assert_eq!(forecast(&[9, 7, 5, 3]), None, "too few figures");
+    }
+}

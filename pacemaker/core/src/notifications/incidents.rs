@@ -1,0 +1,166 @@
+//! Records which problems have begun and ended, queues their messages, and records their delivery.
+
+use std::collections::BTreeSet;
+
+use common::api::notifications::Notification;
+use common::id::ChannelId;
+use serde::{Deserialize, Serialize};
+
+use super::Alert;
+use crate::limits::{INCIDENTS_MAX, MESSAGE_MAX_BYTES, OUTBOX_MAX};
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::notifications::{Channel, Delivery, Incident};
+use crate::records::outcome::{Outcome, Rejection};
+use crate::state::State;
+use crate::text::head;
+use crate::transition::Transition;
+
+/// Records new and ended problems, and queues a message for each channel that needs one. Repeating it changes nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteIncidents {
+    /// Problems that exist now.
+    pub present: Vec<Alert>,
+    /// The causes of problems that are over.
+    pub over: Vec<String>,
+}
+
+impl LogCommand for NoteIncidents {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::NOTIFICATIONS)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        None
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        for cause in &self.over {
+            change.end_incident(cause);
+        }
+        for alert in &self.present {
+            change.tell(alert);
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+/// Records the result of an attempt to deliver a message.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteDelivery {
+    /// The channel.
+    pub channel: ChannelId,
+    /// The message that leaves the outbox: delivered, or given up if there is a failure.
+    pub done: Option<u64>,
+    /// Why the attempt failed.
+    pub failure: Option<String>,
+}
+
+impl LogCommand for NoteDelivery {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::NOTIFICATIONS)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        None
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        if let Some(channel) = change.state.notifications.channels.get_mut(&self.channel) {
+            channel.failure = self
+                .failure
+                .as_ref()
+                .map(|why| head(why, MESSAGE_MAX_BYTES));
+            let done = channel
+                .outbox
+                .pop_front_if(|first| Some(first.number) == self.done);
+            if done.is_some() && self.failure.is_some() {
+                channel.dropped = channel.dropped.saturating_add(1);
+            }
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// The channels that should be told about a problem, and have not been.
+    #[must_use]
+    pub fn untold(&self, alert: &Alert) -> BTreeSet<ChannelId> {
+        let incidents = &self.notifications.incidents;
+        let known = incidents.get(&alert.notification.cause);
+        if known.is_none() && incidents.len() >= INCIDENTS_MAX {
+            return BTreeSet::new();
+        }
+        let told = known
+            .filter(|known| known.event >= alert.event && (known.is_outage || !alert.is_outage))
+            .map(|known| &known.told);
+        let untold = self.channels().filter(|(id, channel)| {
+            told.is_none_or(|told| !told.contains(id))
+                && alert.event.is_none_or(|at| at >= channel.created)
+                && self.concerns(&channel.subscription, alert.place)
+        });
+        untold.map(|(id, _)| id).collect()
+    }
+}
+
+impl Transition<'_> {
+    fn tell(&mut self, alert: &Alert) {
+        let untold = self.state.untold(alert);
+        if untold.is_empty() {
+            return;
+        }
+        self.queue(&untold, &alert.notification);
+        let Notification { cause, title, .. } = &alert.notification;
+        let incidents = &mut self.state.notifications.incidents;
+        let before = incidents.remove(cause);
+        let is_outage = alert.is_outage || before.as_ref().is_some_and(|known| known.is_outage);
+        let before = before.map(|known| known.told);
+        let incident = Incident {
+            place: alert.place,
+            title: title.clone(),
+            event: alert.event,
+            is_outage,
+            told: before.into_iter().flatten().chain(untold).collect(),
+        };
+        incidents.insert(cause.clone(), incident);
+    }
+
+    /// Tells the channels that knew of a problem that it is over, unless its application was deleted.
+    fn end_incident(&mut self, cause: &str) {
+        let Some(mut incident) = self.state.notifications.incidents.remove(cause) else {
+            return;
+        };
+        let state = &*self.state;
+        incident.told.retain(|id| {
+            let concerns = |one: &Channel| state.concerns(&one.subscription, incident.place);
+            state.has_place(incident.place) && state.channel(*id).is_some_and(concerns)
+        });
+        let notification = Notification {
+            cause: cause.to_owned(),
+            is_over: true,
+            title: format!("Resolved: {}", incident.title),
+            text: "This is over.".to_owned(),
+            output: String::new(),
+        };
+        self.queue(&incident.told, &notification);
+    }
+
+    fn queue(&mut self, channels: &BTreeSet<ChannelId>, notification: &Notification) {
+        let at = self.now();
+        let all = &mut self.state.notifications;
+        for id in channels {
+            let Some(channel) = all.channels.get_mut(id) else {
+                continue;
+            };
+            if channel.outbox.len() >= OUTBOX_MAX {
+                channel.outbox.pop_front();
+                channel.dropped = channel.dropped.saturating_add(1);
+            }
+            all.last_delivery = all.last_delivery.saturating_add(1);
+            channel.outbox.push_back(Delivery {
+                number: all.last_delivery,
+                at,
+                notification: notification.clone(),
+            });
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Which channel is told about which problem, and how often.
+
+use common::api::notifications::ChannelKind;
+use common::id::ChannelId;
+use pacemaker_core::command::{AddChannel, Command, NoteIncidents};
+use pacemaker_core::limits::OUTBOX_MAX;
+use pacemaker_core::notifications::Traffic;
+use pacemaker_core::records::notifications::Subscription;
+use pacemaker_core::records::people::Scope;
+use pacemaker_core::records::settings::Sealed;
+
+use crate::world::{Behaviour, World};
+
+use super::hello;
+
+fn subscribe(world: &mut World, scope: Scope) -> ChannelId {
+    let subscription = Subscription {
+        kind: ChannelKind::Webhook,
+        address: Sealed(format!("{scope:?}")),
+        receiver: "example.com".to_owned(),
+        scope,
+        user: None,
+    };
+    world
+        .apply(&Command::AddChannel(AddChannel(subscription.clone())))
+        .unwrap();
+    world.state.channel_of(&subscription).unwrap()
+}
+
+/// Records the present problems as the leader does, without its delays.
+fn note(world: &mut World) {
+    let present = world.state.alerts(world.now);
+    let known = world.state.notifications().incidents.keys();
+    let over = known.filter(|cause| present.iter().all(|one| one.notification.cause != **cause));
+    let over = over.cloned().collect();
+    world
+        .apply(&Command::NoteIncidents(NoteIncidents { present, over }))
+        .unwrap();
+}
+
+fn titles(world: &World, channel: ChannelId) -> Vec<String> {
+    let outbox = world.state.channel(channel).unwrap().outbox.iter();
+    let titles = outbox.map(|one| one.notification.title.replace("default/hello: ", ""));
+    titles.collect()
+}
+
+fn fail_to_deploy(world: &mut World) {
+    let (job, _) = world
+        .deploy(&hello(1), Behaviour::FailsToStart, true)
+        .unwrap();
+    world.finish(job);
+    note(world);
+}
+
+#[test]
+fn each_failed_deployment_is_told_once_and_only_to_channels_that_were_there() {
+    let mut world = World::new(81, 1);
+    let application = world.deploy_well(&hello(1)).application;
+    let early = subscribe(&mut world, Scope::Application(application));
+    let (job, _) = world
+        .deploy(&hello(1), Behaviour::FailsToStart, true)
+        .unwrap();
+    world.finish(job);
+    world.run_for(100);
+    let late = subscribe(&mut world, Scope::Cluster);
+
+    note(&mut world);
+    note(&mut world);
+    fail_to_deploy(&mut world);
+    world.deploy_well(&hello(1));
+    note(&mut world);
+
+    let all = [
+        "the deployment of version 2 failed",
+        "the deployment of version 3 failed",
+        "Resolved: the deployment of version 3 failed",
+    ];
+    assert_eq!(titles(&world, early), all);
+    assert_eq!(titles(&world, late), all[1..]);
+}
+
+#[test]
+fn an_application_on_a_lost_machine_is_down_until_it_runs_again() {
+    let mut world = World::new(82, 1);
+    world.deploy_well(&hello(2));
+    let channel = subscribe(&mut world, Scope::Cluster);
+
+    for is_connected in [false, true] {
+        world
+            .hearts
+            .values_mut()
+            .for_each(|heart| heart.is_connected = is_connected);
+        world.run_for(5_000);
+        note(&mut world);
+    }
+
+    assert_eq!(
+        titles(&world, channel),
+        ["web is down", "Resolved: web is down"]
+    );
+}
+
+#[test]
+fn a_full_outbox_drops_its_oldest_messages_and_counts_them() {
+    let mut world = World::new(83, 1);
+    world.deploy_well(&hello(1));
+    let id = subscribe(&mut world, Scope::Cluster);
+
+    for _ in 0..OUTBOX_MAX + 2 {
+        fail_to_deploy(&mut world);
+    }
+
+    assert_eq!(world.state.channel(id).unwrap().dropped, 2);
+    assert_eq!(titles(&world, id)[0], "the deployment of version 4 failed");
+}
+
+#[test]
+fn requests_are_reported_if_many_fail_or_most_are_slow() {
+    let mut world = World::new(84, 1);
+    let application = world.deploy_well(&hello(1)).application;
+    let title = |requests, errors, median_us| {
+        let alert = world.state.alert_of_traffic(
+            application,
+            Traffic {
+                requests,
+                errors,
+                median_us,
+            },
+        );
+        alert.map(|alert| alert.notification.title.replace("default/hello: ", ""))
+    };
+
+    assert_eq!(title(100, 10, 1_000).as_deref(), Some("requests fail"));
+    assert_eq!(
+        title(20, 0, 4_000_000).as_deref(),
+        Some("requests are slow")
+    );
+    assert_eq!(
+        [title(9, 9, 4_000_000), title(1_000, 10, 1_000)],
+        [None, None]
+    );
+}
+
+#[test]
+fn an_outage_is_told_after_a_milder_problem_but_not_the_reverse() {
+    let mut world = World::new(85, 1);
+    let application = world.deploy_well(&hello(1)).application;
+    let channel = subscribe(&mut world, Scope::Cluster);
+
+    for errors in [0, 50, 0, 50] {
+        let traffic = Traffic {
+            requests: 100,
+            errors,
+            median_us: 4_000_000,
+        };
+        let present = world
+            .state
+            .alert_of_traffic(application, traffic)
+            .into_iter()
+            .collect();
+        let note = NoteIncidents {
+            present,
+            over: Vec::new(),
+        };
+        world.apply(&Command::NoteIncidents(note)).unwrap();
+    }
+
+    assert_eq!(
+        titles(&world, channel),
+        ["requests are slow", "requests fail"]
+    );
+}

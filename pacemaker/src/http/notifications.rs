@@ -1,0 +1,228 @@
+//! Channels for notifications, and the mail server.
+
+use std::time::Duration;
+
+use std::sync::Arc;
+
+use common::api::NoQuery;
+use common::api::notifications::{
+    ADD, ChannelKind, ChannelScope, ChannelView, LIST, MailServerRequest, NewChannel, Notification,
+    REMOVE, SET_MAIL_SERVER, TEST,
+};
+use common::id::ChannelId;
+use common::rights::UserRole;
+use http::StatusCode;
+use pacemaker_core::State;
+use pacemaker_core::command::{AddChannel, Command, NoteDelivery, RemoveChannel, SetMailServer};
+use pacemaker_core::records::notifications::{Channel, Delivery, MailServer, Subscription};
+use pacemaker_core::records::people::Scope;
+
+use crate::http::Api;
+use crate::http::authentication::Caller;
+use crate::http::endpoint::{Call, Route, typed};
+use crate::http::error::{ApiResult, Failure};
+use crate::notifications::{ADDRESS, MAIL_PASSWORD, check_mail_server, receiver_of};
+
+/// How long a receiver may take for a test message: less than a request to the API.
+const TEST_PATIENCE: Duration = Duration::from_secs(8);
+
+pub(crate) fn endpoints() -> Vec<Route> {
+    vec![
+        typed(&LIST, list),
+        typed(&ADD, add),
+        typed(&REMOVE, remove),
+        typed(&TEST, test),
+        typed(&SET_MAIL_SERVER, set_mail_server),
+    ]
+}
+
+/// True if the caller has this role for a channel. Users have every role for their own, and otherwise only
+/// administrators see those.
+fn may(state: &State, caller: &Caller, role: UserRole, channel: &Subscription) -> bool {
+    let login = caller.user().filter(|user| user.holder.is_login);
+    match &channel.user {
+        Some(name) if login.is_some_and(|user| user.holder.person.as_ref() == Some(name)) => true,
+        Some(_) => caller.may(state, UserRole::Admin, Scope::Cluster),
+        None => caller.may(state, role, channel.scope),
+    }
+}
+
+async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<ChannelView>> {
+    Ok(api.replica.read(|state| {
+        let seen = state
+            .channels()
+            .filter(|(_, one)| may(state, &call.caller, UserRole::Viewer, &one.subscription));
+        seen.filter_map(|(id, _)| state.channel_view(id)).collect()
+    }))
+}
+
+async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewChannel>) -> ApiResult<ChannelView> {
+    let invalid = |why: &str| Failure::bad_request("channel_invalid", why);
+    let (kind, address) = (call.body.kind, call.body.address.reveal().trim());
+    let caller = &call.caller;
+    let mut subscription = Subscription {
+        kind,
+        address: api.one_offs.sealer.seal(ADDRESS, address),
+        receiver: receiver_of(kind, address).map_err(invalid)?,
+        scope: Scope::Cluster,
+        user: None,
+    };
+    api.replica.read(|state| {
+        let scope = match &call.body.scope {
+            ChannelScope::User => {
+                let login = caller.user().filter(|user| user.holder.is_login);
+                let user = login.and_then(|user| user.holder.person.clone());
+                subscription.user = Some(user.ok_or_else(|| {
+                    invalid(
+                        "A token is not a user: choose an application, a workspace or the cluster.",
+                    )
+                })?);
+                Some(Scope::Cluster)
+            }
+            ChannelScope::Cluster => Some(Scope::Cluster),
+            ChannelScope::Workspace(stub) => state.place_of_workspace(stub),
+            ChannelScope::Application(id) => {
+                state.application_name(*id).map(|_| Scope::Application(*id))
+            }
+        };
+        let unknown = || {
+            Failure::not_found(
+                "scope_not_found",
+                "There is no such workspace or application.",
+            )
+        };
+        subscription.scope = scope.ok_or_else(unknown)?;
+        if subscription.scope != Scope::Cluster
+            && !may(state, caller, UserRole::Viewer, &subscription)
+        {
+            return Err(unknown());
+        }
+        if !may(state, caller, UserRole::Developer, &subscription) {
+            return Err(Failure::forbidden());
+        }
+        // A verified certificate keeps the pacemakers from being used to reach internal services.
+        let is_verified =
+            kind == ChannelKind::Email || address.to_ascii_lowercase().starts_with("https://");
+        if !is_verified && !caller.may(state, UserRole::Operator, Scope::Cluster) {
+            return Err(invalid(
+                "Only an operator of the whole cluster may add a URL without https.",
+            ));
+        }
+        Ok(())
+    })?;
+    api.propose(
+        call.key
+            .once(Command::AddChannel(AddChannel(subscription.clone()))),
+    )
+    .await?;
+    let view = api
+        .replica
+        .read(|state| state.channel_view(state.channel_of(&subscription)?));
+    view.ok_or_else(|| {
+        Failure::not_found(
+            "channel_not_found",
+            "The channel was removed in the meantime.",
+        )
+    })
+}
+
+/// A channel that the caller may change.
+fn find(api: &Api, call: &Call<ChannelId>) -> ApiResult<Channel> {
+    api.replica.read(|state| {
+        let has = |role, channel: &Channel| may(state, &call.caller, role, &channel.subscription);
+        match state
+            .channel(call.path)
+            .filter(|channel| has(UserRole::Viewer, channel))
+        {
+            Some(channel) if has(UserRole::Developer, channel) => Ok(channel.clone()),
+            Some(_) => Err(Failure::forbidden()),
+            None => Err(Failure::not_found(
+                "channel_not_found",
+                format!(
+                    "There is no channel {}; `pm notify list` lists them.",
+                    call.path
+                ),
+            )),
+        }
+    })
+}
+
+async fn remove(api: Arc<Api>, call: Call<ChannelId>) -> ApiResult<()> {
+    api.catch_up().await;
+    find(&api, &call)?;
+    api.propose(
+        call.key
+            .once(Command::RemoveChannel(RemoveChannel(call.path))),
+    )
+    .await
+    .map(drop)
+}
+
+async fn test(api: Arc<Api>, call: Call<ChannelId>) -> ApiResult<()> {
+    api.catch_up().await;
+    let channel = find(&api, &call)?;
+    let by = call.caller.author().map_or_else(String::new, |by| by.name);
+    let delivery = Delivery {
+        number: 0,
+        at: api.replica.now(),
+        notification: Notification {
+            cause: "test".to_owned(),
+            title: "Test message from Paasmaker".to_owned(),
+            text: format!("Channel {} works. Requested by {by}.", call.path),
+            ..Notification::default()
+        },
+    };
+    api.sender()
+        .send(&channel.subscription, &delivery, TEST_PATIENCE)
+        .await
+        .map_err(|why| {
+            let detail = format!("{}: {why}.", channel.subscription.receiver);
+            Failure::new(
+                StatusCode::BAD_GATEWAY,
+                "channel_unusable",
+                "The message was not delivered.",
+                detail,
+            )
+        })?;
+    if channel.failure.is_some() {
+        let note = NoteDelivery {
+            channel: call.path,
+            done: None,
+            failure: None,
+        };
+        api.propose(Command::NoteDelivery(note)).await?;
+    }
+    Ok(())
+}
+
+async fn set_mail_server(
+    api: Arc<Api>,
+    call: Call<(), NoQuery, MailServerRequest>,
+) -> ApiResult<()> {
+    let invalid = |why: &str| {
+        Failure::bad_request(
+            "mail_server_invalid",
+            format!("The mail server cannot be used: {why}."),
+        )
+    };
+    let MailServerRequest {
+        url,
+        from,
+        user,
+        password,
+    } = call.body;
+    if user.is_some() != password.is_some() {
+        return Err(invalid("a name and a password belong together"));
+    }
+    let password =
+        password.map(|password| api.one_offs.sealer.seal(MAIL_PASSWORD, password.reveal()));
+    let server = MailServer {
+        url,
+        from,
+        login: user.zip(password),
+    };
+    check_mail_server(&server).map_err(|why| invalid(&why))?;
+    api.propose(call.key.once(Command::SetMailServer(SetMailServer(server))))
+        .await
+        .map(drop)
+}

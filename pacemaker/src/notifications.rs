@@ -1,0 +1,12 @@
+//! Notifications: the leader finds problems (`watching`), and sends the messages that the log has queued (`delivery`).
+//! [`pacemaker_core::notifications`] has the rules.
+//!
+//! To add a format, write a file in `channels/`, and add its name to `ChannelKind` and its line to `Sender::send`.
+
+mod channels;
+mod delivery;
+mod watching;
+
+pub(crate) use self::channels::{ADDRESS, MAIL_PASSWORD, Sender, check_mail_server, receiver_of};
+pub(crate) use self::delivery::Deliveries;
+pub(crate) use self::watching::{Sources, Watching};

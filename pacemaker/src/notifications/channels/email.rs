@@ -1,0 +1,82 @@
+//! Email, through the cluster's SMTP server.
+
+use common::api::notifications::Notification;
+use lettre::message::Mailbox;
+use lettre::message::header::ContentType;
+use lettre::transport::smtp::AsyncSmtpTransportBuilder;
+use lettre::transport::smtp::authentication::Credentials;
+use lettre::transport::smtp::client::{Tls, TlsParameters};
+use lettre::{AsyncSmtpTransport, AsyncTransport as _, Message, Tokio1Executor};
+use pacemaker_core::records::notifications::MailServer;
+use reqwest::Url;
+
+use super::{Sender, details};
+
+/// The name under which the password of the mail server is sealed.
+pub(crate) const MAIL_PASSWORD: &str = "PM_MAIL_PASSWORD";
+/// The ports for submission with STARTTLS and with TLS.
+const STARTTLS_PORT: u16 = 587;
+const TLS_PORT: u16 = 465;
+
+pub(super) async fn send(
+    sender: &Sender,
+    to: &str,
+    message: &Notification,
+    id: &str,
+) -> Result<(), String> {
+    let server = sender
+        .replica
+        .read(|state| state.notifications().mail_server.clone());
+    let server = server.ok_or("the cluster has no mail server")?;
+    let (mut transport, from) = check_mail_server(&server)?;
+    if let Some((user, password)) = &server.login {
+        let password = sender
+            .sealer
+            .open(MAIL_PASSWORD, &password.0)
+            .map_err(|error| error.to_string())?;
+        transport = transport.credentials(Credentials::new(user.clone(), password));
+    }
+    let mail = Message::builder()
+        .message_id(Some(format!("<{id}@{}>", from.email.domain())))
+        .from(from)
+        .to(to
+            .parse()
+            .map_err(|_| "the receiver is not an email address")?)
+        .subject(message.title.replace(char::is_control, " "))
+        .header(ContentType::TEXT_PLAIN)
+        .body(details(message))
+        .map_err(|error| error.to_string())?;
+    let sent = transport.build::<Tokio1Executor>().send(mail).await;
+    sent.map(drop)
+        .map_err(|error| format!("the mail server failed: {error}"))
+}
+
+/// Checks the settings of a mail server, and returns how to connect to it, and the sender.
+///
+/// A password is sent only over TLS. A relay that needs none may also work without.
+pub(crate) fn check_mail_server(
+    server: &MailServer,
+) -> Result<(AsyncSmtpTransportBuilder, Mailbox), String> {
+    let invalid =
+        "the URL must be smtp://HOST[:PORT] or smtps://HOST[:PORT], without a name or password";
+    let url = Url::parse(&server.url).map_err(|_| invalid)?;
+    let host = url
+        .host_str()
+        .filter(|_| url.username().is_empty() && url.password().is_none());
+    let host = host.ok_or(invalid)?.trim_matches(['[', ']']);
+    let parameters = TlsParameters::new(host.to_owned()).map_err(|error| error.to_string())?;
+    let (port, tls) = match url.scheme() {
+        "smtps" => (TLS_PORT, Tls::Wrapper(parameters)),
+        "smtp" if server.login.is_some() => (STARTTLS_PORT, Tls::Required(parameters)),
+        // A relay on this machine usually offers STARTTLS with a certificate that it has signed itself.
+        "smtp" if matches!(host, "localhost" | "127.0.0.1" | "::1") => (STARTTLS_PORT, Tls::None),
+        "smtp" => (STARTTLS_PORT, Tls::Opportunistic(parameters)),
+        _ => return Err(invalid.to_owned()),
+    };
+    let from = server
+        .from
+        .parse()
+        .map_err(|_| "the sender is not an email address")?;
+    let transport = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(host);
+    Ok((transport.port(url.port().unwrap_or(port)).tls(tls), from))
+}
