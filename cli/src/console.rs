@@ -9,14 +9,16 @@ use pacemaker_client::Client;
 use crate::browser;
 use crate::connection::Connection;
 use crate::error::CommandError;
+use crate::progress::write_stderr;
 
 /// The label before the cluster's hostname in that of the console.
 const HOSTNAME: &str = "paasmaker";
 
-/// Prints the console's URL, and opens it if there is a browser.
+/// Prints the console's URL, and opens it if there is a browser. Without one, the URL of a cluster on this machine
+/// signs the user in.
 pub(crate) async fn run(connection: &Connection) -> Result<(), CommandError> {
     let is_here = connection.url.starts_with("http://");
-    let url = if is_here {
+    let mut url = if is_here {
         local(&connection.url)
     } else {
         let cluster = connection.client.cluster().await;
@@ -27,6 +29,13 @@ pub(crate) async fn run(connection: &Connection) -> Result<(), CommandError> {
         match is_here {
             true => open_signed_in(&connection.client, &url).await,
             false => browser::open(&url),
+        }
+    } else if is_here && !connection.output.is_json() {
+        let opened = connection.client.change(&OPEN_CONSOLE, (), &(), None).await;
+        // Otherwise, the user can sign in there.
+        if let Ok(opened) = opened {
+            write_stderr("This link signs you in. It works once, within a minute.");
+            url.push_str(opened.path.reveal());
         }
     }
     let result = serde_json::json!({ "url": url });

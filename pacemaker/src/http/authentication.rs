@@ -359,7 +359,7 @@ fn too_slow() -> Failure {
         StatusCode::SERVICE_UNAVAILABLE,
         "timeout",
         "The request took too long.",
-        "The pacemaker did not answer in time: it is overloaded, or its disk is slow. If this was a change, it may have been made; repeat it with the same Idempotency-Key.",
+        "The cluster is busy, or its disk is slow. Try again in a moment. If this was a change, it may have been made.",
     )
 }
 
