@@ -63,7 +63,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::DefaultBodyLimit;
+use axum::extract::{DefaultBodyLimit, Request};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodRouter, get};
@@ -289,9 +289,17 @@ pub(crate) fn routes(api: &Arc<Api>) -> Router {
     router.merge(console).layer(visitor)
 }
 
-/// The response to a path that no role serves.
-pub async fn no_such_path() -> Response {
-    Failure::no_such_path().into_response()
+/// The console's "Page not found", if a browser asks for an unknown address outside the API.
+#[must_use]
+pub fn not_found_page(request: &Request) -> Option<Response> {
+    let accept = request.headers().get(http::header::ACCEPT)?.to_str().ok()?;
+    let is_page = accept.contains("text/html") && !request.uri().path().starts_with("/v1/");
+    is_page.then(pacemaker_console::not_found)
+}
+
+/// The response to an unknown path.
+async fn no_such_path(request: Request) -> Response {
+    not_found_page(&request).unwrap_or_else(|| Failure::no_such_path().into_response())
 }
 
 /// Serves `routes`, `/healthz` and `/metrics` until `shutdown`.

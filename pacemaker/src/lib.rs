@@ -82,7 +82,7 @@ pub use crate::blobs::JOB_LOG_MAX_BYTES;
 pub use crate::config::{ClusterIdentity, Config, ConfigError, token_hash};
 pub use crate::crash_point::CrashPoint;
 pub use crate::error::Error;
-pub use crate::http::no_such_path;
+pub use crate::http::not_found_page;
 pub use crate::identity::IdentityError;
 pub use crate::raft::{LostMember, OpenError, ProposeError, RecoveryError, Survivor};
 pub use crate::start::{Running, start};

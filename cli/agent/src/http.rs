@@ -255,7 +255,11 @@ impl Port {
             match returned {
                 Some(returned) if !served.expected.is_empty() => request = returned,
                 Some(_) if !served.missing.is_empty() => return starting(&path),
-                Some(_) | None => return not_found(&path),
+                Some(returned) => {
+                    return pacemaker::not_found_page(&returned)
+                        .unwrap_or_else(|| not_found(&path));
+                }
+                None => return not_found(&path),
             }
             if timeout(START_LIMIT, changes.changed()).await.is_err() {
                 return starting(&path);

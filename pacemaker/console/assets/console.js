@@ -31,6 +31,20 @@ function filter() {
   }
 }
 
+// Moves on to the page that this one was waiting for.
+function moveOn(within) {
+  const link = within.querySelector("a[data-go]");
+  if (link) location.replace(link.href);
+}
+
+// Hides the box of a failed deployment that was dismissed in this browser.
+function hideDismissed(within) {
+  for (const button of within.querySelectorAll("[data-dismiss]")) {
+    button.hidden = false;
+    button.closest("section").hidden = localStorage.getItem(`dismissed ${location.pathname}`) === button.dataset.dismiss;
+  }
+}
+
 // Updates of parts that are in use; they are applied later.
 const later = new Map();
 let isPressed = false;
@@ -74,6 +88,8 @@ function replace(markup) {
   next.querySelectorAll("details").forEach((one, index) => { one.open = opened[index] ?? one.open; });
   const focus = old.contains(active) ? [...old.querySelectorAll("a, button, summary")].indexOf(active) : -1;
   tellTimes(next);
+  hideDismissed(next);
+  moveOn(next);
   old.replaceWith(next);
   if (focus >= 0) next.querySelectorAll("a, button, summary")[focus]?.focus({ preventScroll: true });
   filter();
@@ -142,8 +158,9 @@ function confirm(form, question) {
   actions.className = "actions";
   const no = Object.assign(document.createElement("button"), { textContent: "Cancel", value: "no" });
   const button = form.querySelector("button");
-  const label = button.ariaLabel ?? button.textContent;
-  const yes = Object.assign(document.createElement("button"), { textContent: label, value: "yes", className: "main" });
+  const label = button.dataset.confirm ?? button.ariaLabel ?? button.textContent;
+  const className = button.matches(".danger") ? "main danger" : "main";
+  const yes = Object.assign(document.createElement("button"), { textContent: label, value: "yes", className });
   actions.append(no, yes);
   dialog.append(text, actions);
   document.body.append(dialog);
@@ -159,12 +176,15 @@ function confirm(form, question) {
 }
 
 // Sends a form without leaving the page, so that an error does not lose the input.
-async function send(form) {
+async function send(form, button) {
+  const action = button?.getAttribute("formaction") ?? form.action;
   const fields = new URLSearchParams(new FormData(form));
   const page = new DOMParser();
   let refusal = "Could not reach the cluster. Try again in a moment.";
+  let below = null;
+  for (const old of document.querySelectorAll(".refusal")) old.remove();
   try {
-    const answer = await fetch(form.action, { method: "POST", body: fields });
+    const answer = await fetch(action, { method: "POST", body: fields });
     if (answer.redirected) {
       // A page that updates itself does not need to be loaded again.
       const stays = answer.url === location.href && document.querySelector("main[data-live]") !== null;
@@ -174,6 +194,9 @@ async function send(form) {
       }
       form.reset();
       release(form);
+      // A part is not updated while one of its fields has the focus.
+      form.querySelector("input:focus")?.blur();
+      catchUp();
       return;
     }
     const main = page.parseFromString(await answer.text(), "text/html").querySelector("main");
@@ -184,16 +207,21 @@ async function send(form) {
       scrollTo(0, 0);
       return;
     }
+    below = main.querySelector("[data-field]");
     refusal = [...main.querySelectorAll("h1, .detail, li")].map((one) => one.textContent).join(" ");
   } catch (error) {
     if (!(error instanceof TypeError)) throw error;
   }
-  const old = form.previousElementSibling;
-  if (old?.matches(".refusal")) old.remove();
+  release(form);
+  if (below) {
+    const field = form.elements[below.dataset.field];
+    field.closest("label").after(below);
+    field.focus();
+    return;
+  }
   const why = Object.assign(document.createElement("p"), { className: "trouble refusal", textContent: refusal });
   why.setAttribute("role", "alert");
   form.before(why);
-  release(form);
 }
 
 function release(within) {
@@ -213,7 +241,7 @@ document.addEventListener("submit", (event) => {
   if ("stays" in form.dataset) return;
   if (form.method === "post" && form.closest("main") && !form.closest(".entrance")) {
     event.preventDefault();
-    send(form);
+    send(form, event.submitter);
   }
   // Prevents a second submission. This happens later because disabled buttons are not sent.
   setTimeout(() => { for (const button of form.querySelectorAll("button")) button.disabled = true; });
@@ -223,6 +251,11 @@ document.addEventListener("focusout", () => setTimeout(catchUp));
 document.addEventListener("input", (event) => { if (event.target.matches("[data-filter]")) filter(); });
 document.addEventListener("change", (event) => { if (event.target.matches("[data-submit]")) event.target.form.requestSubmit(); });
 document.addEventListener("click", async (event) => {
+  const job = event.target.dataset.dismiss;
+  if (job) {
+    localStorage.setItem(`dismissed ${location.pathname}`, job);
+    hideDismissed(document);
+  }
   const text = event.target.closest("[data-copy]");
   if (!text) return;
   await navigator.clipboard.writeText(text.textContent);
@@ -230,7 +263,8 @@ document.addEventListener("click", async (event) => {
   setTimeout(() => text.classList.remove("copied"), 1500);
 });
 
-document.querySelector(".tabs [aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });
+moveOn(document);
+hideDismissed(document);
 tellTimes(document);
 setInterval(() => tellTimes(document), 10000);
 const invitation = document.querySelector("[data-from-fragment]");

@@ -77,6 +77,12 @@ impl Refusal {
         })
     }
 
+    /// The error for an address that does not exist.
+    pub(crate) fn no_such_page() -> Self {
+        let hint = "Check that you copied the whole address.";
+        Self::new(StatusCode::NOT_FOUND, "Page not found.", hint)
+    }
+
     /// True if the visitor has to sign in, or sign in again.
     pub(crate) fn is_unknown(&self) -> bool {
         self.0.status == StatusCode::UNAUTHORIZED.as_u16()

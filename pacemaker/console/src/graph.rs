@@ -1,9 +1,24 @@
 //! Small graphs as SVG, which need no script.
 
+use common::api::statistics::Point;
+use common::id::NodeId;
 use maud::{Markup, html};
 
 const WIDTH: u64 = 600;
 const HEIGHT: u64 = 100;
+
+/// The figure in a caption is from one of this many last steps; the very last one may just have begun.
+const RECENT_STEPS: usize = 2;
+
+/// True if a node has measured an instance in this step. The API fills other steps with zeros.
+pub(crate) const fn is_measured(point: &Point) -> bool {
+    point.memory > 0
+}
+
+/// True if the requests of a step are known. While a node is silent, zero may mean that its router had them all.
+pub(crate) const fn has_request_count(point: &Point, silent: &[NodeId]) -> bool {
+    point.requests > 0 || (is_measured(point) && silent.is_empty())
+}
 
 /// A line of a graph.
 #[derive(Debug)]
@@ -19,21 +34,25 @@ pub(crate) struct Line {
 /// A graph with its title, latest values and peak.
 pub(crate) fn graph(title: &str, lines: &[Line], say: impl Fn(u64) -> String) -> Markup {
     let values = || lines.iter().flat_map(|line| line.values.iter().flatten());
-    let highest = values().copied().max().unwrap_or(0);
+    let highest = values().copied().max();
+    let has_gaps = lines.iter().any(|line| line.values.contains(&None));
     html! {
         figure .graph {
             figcaption {
                 span { (title) }
                 @for line in lines {
-                    @let newest = line.values.iter().rev().find_map(|value| *value);
+                    @let newest = line.values.iter().rev().take(RECENT_STEPS).find_map(|value| *value);
                     span .(line.class) {
                         @if !line.name.is_empty() { (line.name) " " }
                         b { @match newest { Some(value) => (say(value)), None => "–" } }
                     }
                 }
             }
-            (drawing(lines, highest))
-            small { "peak " (say(highest)) }
+            (drawing(lines, highest.unwrap_or(0)))
+            small {
+                @if let Some(highest) = highest { span { "peak " (say(highest)) } }
+                @if has_gaps || highest.is_none() { span .gap { "no figures" } }
+            }
         }
     }
 }
@@ -52,11 +71,33 @@ pub(crate) fn spark(values: Vec<Option<u64>>, what: &str) -> Markup {
 fn drawing(lines: &[Line], highest: u64) -> Markup {
     html! {
         svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" aria-hidden="true" {
+            @if let Some(line) = lines.first() { path .gap d=(gaps(&line.values)) {} }
             @for line in lines {
                 path .(line.class) d=(path(&line.values, highest)) {}
             }
         }
     }
+}
+
+/// The SVG path that shades the steps without data.
+fn gaps(values: &[Option<u64>]) -> String {
+    let last = u64::try_from(values.len().saturating_sub(1))
+        .unwrap_or(1)
+        .max(1);
+    let mut path = String::new();
+    let mut start: u64 = 0;
+    for run in values.chunk_by(|a, b| a.is_none() == b.is_none()) {
+        let end = start + u64::try_from(run.len()).unwrap_or(0);
+        if run.first() == Some(&None) {
+            let (left, right) = (
+                start.saturating_sub(1) * WIDTH / last,
+                end.min(last) * WIDTH / last,
+            );
+            path += &format!("M{left} 0H{right}V{HEIGHT}H{left}z");
+        }
+        start = end;
+    }
+    path
 }
 
 /// The SVG path through the known values, with gaps where data is missing.
@@ -94,6 +135,7 @@ mod tests {
         let values = [Some(0), Some(10), None, Some(5)];
 
         assert_eq!(path(&values, 10), "M0 98h.1L200 2M600 50h.1");
+        assert_eq!(gaps(&values), "M200 0H600V100H200z");
         assert_eq!(path(&[], 0), "");
     }
 }

@@ -51,7 +51,7 @@ pub(crate) async fn pass(
         .into_response();
     }
     let is_reading = matches!(*request.method(), Method::GET | Method::HEAD);
-    let mut response = if is_reading || is_from_here(request.headers()) {
+    let response = if is_reading || is_from_here(request.headers()) {
         next.run(request).await
     } else {
         Refusal::new(
@@ -61,6 +61,11 @@ pub(crate) async fn pass(
         )
         .into_response()
     };
+    protect(response)
+}
+
+/// Adds the security headers.
+pub(crate) fn protect(mut response: Response) -> Response {
     let headers = response.headers_mut();
     for (name, value) in [
         (CONTENT_SECURITY_POLICY, POLICY),

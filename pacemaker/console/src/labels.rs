@@ -1,6 +1,6 @@
 //! Labels and figures that all pages share: the state of an application, times, sizes.
 
-use common::api::{ApplicationView, InstanceTypeView, VersionView};
+use common::api::{ApplicationView, InstanceTypeView, InstanceView, VersionView};
 use common::id::NodeId;
 use common::instance::InstanceState;
 use common::time::{Span, Timestamp};
@@ -83,6 +83,11 @@ pub(crate) fn standing(view: &ApplicationView) -> (Tone, String) {
         (Tone::Bad, "Data missing".to_owned())
     } else if wanted == 0 {
         (Tone::Off, "Scaled to 0".to_owned())
+    } else if running < wanted && is_starting(current) {
+        (
+            Tone::Busy,
+            format!("Starting {} of {wanted}", wanted - running),
+        )
     } else if running == 0 {
         (Tone::Bad, "Down".to_owned())
     } else if running < wanted {
@@ -95,6 +100,46 @@ pub(crate) fn standing(view: &ApplicationView) -> (Tone, String) {
         (Tone::Odd, "Running, backup failing".to_owned())
     } else {
         (Tone::Good, "Running".to_owned())
+    }
+}
+
+/// True if every instance that a version needs is running, or on its first start.
+fn is_starting(version: &VersionView) -> bool {
+    version.instance_types.iter().all(|one| {
+        let coming = one.instances.iter().filter(|it| match it.state {
+            InstanceState::Running => true,
+            InstanceState::Allocated | InstanceState::Registered | InstanceState::Starting => {
+                it.restarts == 0
+            }
+            InstanceState::Stopping
+            | InstanceState::Stopped
+            | InstanceState::Failed
+            | InstanceState::Lost => false,
+        });
+        u32::try_from(coming.count()).unwrap_or(u32::MAX) >= one.quantity
+    })
+}
+
+/// True if the process has exited or could not start, and has not run well since.
+pub(crate) fn has_crashed(instance: &InstanceView) -> bool {
+    instance.state == InstanceState::Failed || instance.restarts > 0
+}
+
+/// The names in a change of variables, such as "set `A`, `B` of `web`; unset `C`"; empty for any other text.
+pub(crate) fn changed_variables(change: &str) -> Vec<&str> {
+    if !change.starts_with("set `") && !change.starts_with("unset `") {
+        return Vec::new();
+    }
+    let each = change.split([',', ';']);
+    each.filter_map(|one| one.split('`').nth(1)).collect()
+}
+
+/// The author of a change, without the random end of the token that deploys a repository, which looks like a commit.
+pub(crate) fn author(by: &str) -> &str {
+    if by.starts_with("repository of ") {
+        "the repository"
+    } else {
+        by
     }
 }
 
@@ -225,5 +270,13 @@ mod tests {
         assert_eq!(took(Span(90)), "90 ms");
         assert_eq!(took(Span::seconds(7200)), "2 h");
         assert_eq!(counted(1, "cron"), "1 cron");
+    }
+
+    #[test]
+    fn a_change_of_variables_is_reduced_to_their_names() {
+        let names = changed_variables("set `A`, `B` of `web`; unset `C`");
+
+        assert_eq!(names, ["A", "B", "C"]);
+        assert!(changed_variables("set a password for `ada`").is_empty());
     }
 }

@@ -20,6 +20,7 @@ mod page;
 mod pages;
 mod problems;
 mod rights;
+mod schedule;
 mod session;
 mod tails;
 mod tickets;
@@ -29,6 +30,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::middleware::from_fn_with_state;
+use axum::response::{IntoResponse as _, Response};
 use common::id::Generation;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
@@ -78,4 +80,10 @@ pub fn routes(console: Console) -> Router {
         .layer(from_fn_with_state(Arc::clone(&console), guard::pass))
         .layer(CompressionLayer::new())
         .with_state(console)
+}
+
+/// The page for an address that does not exist.
+#[must_use]
+pub fn not_found() -> Response {
+    guard::protect(api_calls::Refusal::no_such_page().into_response())
 }

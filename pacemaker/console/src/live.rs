@@ -19,6 +19,8 @@ use crate::page::Page;
 
 /// Changes come in bursts, and no reader needs faster updates.
 const PAUSE: Duration = Duration::from_millis(700);
+/// Lets the leader follow up on a change first, for example by placing the instances after a scaling.
+const SETTLE: Duration = Duration::from_millis(150);
 /// Refreshes graphs even if nothing has changed.
 const BEAT: Duration = Duration::from_secs(5);
 /// Proxies close connections that are silent for a minute.
@@ -125,6 +127,6 @@ where
             changed = changes.changed() => if changed.is_err() { return },
             () = sleep_until(Instant::now() + BEAT) => {}
         }
-        sleep_until(next).await;
+        sleep_until(next.max(Instant::now() + SETTLE)).await;
     }
 }

@@ -6,6 +6,9 @@ use maud::{Markup, html};
 /// The longest line to wait for, in bytes; a longer one is shown in pieces.
 const LINE_MAX_BYTES: usize = 16 * 1024;
 
+/// The number of lines that the box of a failure shows.
+const LAST_LINES: usize = 10;
+
 /// Splits a stream of bytes into lines.
 #[derive(Debug)]
 pub(crate) struct Lines {
@@ -70,6 +73,17 @@ fn readable(line: &str) -> String {
     let shown = last.unwrap_or_default().chars();
     let is_shown = |letter: &char| *letter == '\t' || !letter.is_control();
     shown.filter(is_shown).collect()
+}
+
+/// The last lines of the output of a failed program; empty if it wrote nothing.
+pub(crate) fn last_lines(output: &str) -> Markup {
+    let lines = output.trim_end().lines().rev().take(LAST_LINES);
+    let lines: Vec<String> = lines.map(readable).collect();
+    html! {
+        @if !lines.is_empty() {
+            pre .log tabindex="0" { @for line in lines.iter().rev() { (line) "\n" } }
+        }
+    }
 }
 
 /// A log with these lines, which receives more from `url`.

@@ -8,13 +8,14 @@ use axum::routing::{MethodRouter, get, post};
 use bytes::Bytes;
 use common::api::{NoQuery, Problem};
 use common::rights::UserRole;
+use common::secret::Secret;
 use http::header::{HeaderMap, REFERER};
 use http::{StatusCode, Uri};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde::de::DeserializeOwned;
 
 use crate::api_calls::{PageResult, Refusal, Visitor};
-use crate::labels::capitalized;
+use crate::labels::{capitalized, changed_variables};
 use crate::rights::Rights;
 use crate::{Console, assets, live, session};
 
@@ -39,6 +40,7 @@ pub(crate) struct Part {
 pub(crate) enum Section {
     Applications,
     Machines,
+    Storage,
     People,
     Changes,
     /// None, because the visitor is not signed in, or the page was not found.
@@ -51,14 +53,15 @@ impl Section {
         match self {
             Self::Machines => who.everywhere(UserRole::Viewer),
             Self::People => who.everywhere(UserRole::Admin),
-            Self::Applications | Self::Changes | Self::Outside => true,
+            Self::Applications | Self::Storage | Self::Changes | Self::Outside => true,
         }
     }
 }
 
-const PLACES: [(Section, &str, &str); 4] = [
+const PLACES: [(Section, &str, &str); 5] = [
     (Section::Applications, "/", "Applications"),
     (Section::Machines, "/machines", "Nodes"),
+    (Section::Storage, "/storage", "Storage"),
     (Section::People, "/people", "Users"),
     (Section::Changes, "/changes", "Audit log"),
 ];
@@ -133,7 +136,7 @@ impl Page {
                                 }
                             }
                             form .who method="post" action="/sign-out" {
-                                span { (who.name()) }
+                                a href="/account" title="My account" { (who.name()) }
                                 button .quiet { "Sign out" }
                             }
                         }
@@ -203,17 +206,10 @@ where
         parts: &mut http::request::Parts,
         console: &Arc<Console>,
     ) -> Result<Self, Refusal> {
-        let missing = || {
-            Refusal::new(
-                StatusCode::NOT_FOUND,
-                "Page not found.",
-                "Check that you copied the whole address.",
-            )
-        };
         let names = Path::<P>::from_request_parts(parts, console).await;
-        let Path(names) = names.map_err(|_| missing())?;
+        let Path(names) = names.map_err(|_| Refusal::no_such_page())?;
         let query = Query::<Q>::from_request_parts(parts, console).await;
-        let Query(query) = query.map_err(|_| missing())?;
+        let Query(query) = query.map_err(|_| Refusal::no_such_page())?;
         Ok(Self { names, query })
     }
 }
@@ -225,6 +221,10 @@ pub(crate) enum FormResponse {
     Go(String),
     /// Show this page, which contains a secret and cannot be loaded again.
     Show(Box<Page>),
+    /// Show the form again, with the reason below the field that was not accepted.
+    Invalid(Box<Page>),
+    /// Continue with a new session, and redirect to this path.
+    SignIn(Secret, &'static str),
 }
 
 /// Redirects to a path.
@@ -292,6 +292,12 @@ where
                     let page = page.shown_once();
                     Html(page.render(who.as_ref()).into_string()).into_response()
                 }
+                Ok(FormResponse::Invalid(page)) => {
+                    let who = visitor.rights().await.ok();
+                    let page = Html(page.render(who.as_ref()).into_string());
+                    (StatusCode::UNPROCESSABLE_ENTITY, page).into_response()
+                }
+                Ok(FormResponse::SignIn(token, path)) => session::begin(&headers, &token, path),
                 Err(refusal) => {
                     let who = visitor.rights().await.ok();
                     refuse(&refusal, who.as_ref(), &back, Some(&back))
@@ -393,6 +399,22 @@ pub(crate) fn sentence(text: &str) -> Markup {
             }
         }
     }
+}
+
+/// The longest text that is shown unfolded: about two lines.
+const UNFOLDED_MAX_CHARACTERS: usize = 160;
+
+/// Formats a text as a sentence. A long one is folded away behind its beginning, or the number of its variables.
+pub(crate) fn folded(text: &str) -> Markup {
+    let summary = match changed_variables(text).len() {
+        count @ 4.. => format!("Changed {count} variables"),
+        _ if text.chars().count() > UNFOLDED_MAX_CHARACTERS => {
+            let start = text.chars().take(UNFOLDED_MAX_CHARACTERS / 2);
+            format!("{}…", start.collect::<String>())
+        }
+        _ => return html! { div { (sentence(text)) } },
+    };
+    html! { details .folded { summary { (sentence(&summary.replace('`', ""))) } (sentence(text)) } }
 }
 
 impl IntoResponse for Refusal {

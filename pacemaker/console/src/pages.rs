@@ -1,13 +1,16 @@
 //! The pages, each in a file with its forms.
 
+mod account;
 mod application;
 mod applications;
 mod changes;
+mod connect;
 mod entry;
 mod jobs;
 mod machines;
 mod people;
 mod provider;
+mod storage;
 
 use std::sync::Arc;
 
@@ -20,12 +23,15 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
     [
         entry::routes(),
         applications::routes(),
+        connect::routes(),
         application::routes(),
         jobs::routes(),
         machines::routes(),
         people::routes(),
         provider::routes(),
         changes::routes(),
+        storage::routes(),
+        account::routes(),
     ]
     .into_iter()
     .fold(Router::new(), Router::merge)

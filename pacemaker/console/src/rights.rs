@@ -20,6 +20,11 @@ impl Visitor {
 }
 
 impl Rights {
+    /// The user or token, with its roles.
+    pub(crate) const fn who(&self) -> &WhoView {
+        &self.0
+    }
+
     /// The name of the user or token.
     pub(crate) fn name(&self) -> &str {
         &self.0.name

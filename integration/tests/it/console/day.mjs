@@ -33,15 +33,18 @@ await tell(modules, pictures, async (open) => {
   // What was typed is still there.
   assert.equal(await page.getByLabel("Repository URL").inputValue(), repository);
   await page.getByLabel("Application name").fill("shop");
-  await page.getByText("Private repository").click();
+  await press(page, "Deploy");
+  // The forge wants a password, and the reason is below the address.
+  await page.locator("label:has([name=url]) + [role=alert]").waitFor();
+  await page.getByText("Private repository", { exact: true }).click();
   await page.getByLabel("Username").fill("ada");
   await page.getByLabel("Token or password").fill(process.env.FORGE_PASSWORD);
   await press(page, "Deploy");
-  await page.getByRole("link", { name: "View progress" }).click();
-  // Nobody loads the page again: it tells what happens.
-  await page.getByText("version 1").waitFor();
+  // The page follows the deployment without a click.
+  await page.getByRole("heading", { name: "Deployment of version 1" }).waitFor();
+  await page.locator("#job .state", { hasText: "done" }).waitFor();
+  await page.getByRole("link", { name: "shop", exact: true }).click();
   await page.locator("#head .state", { hasText: "Running" }).waitFor();
-  await page.getByRole("link", { name: "Overview" }).click();
   const front = await open();
   const address = await page.getByRole("link", { name: "Open" }).getAttribute("href");
   await front.goto(address);
@@ -50,8 +53,13 @@ await tell(modules, pictures, async (open) => {
   await set(page, "TILL", "stolen", "failed");
   // What programs write is text.
   await page.locator(".trouble", { hasText: "there is no till <script>" }).first().waitFor();
-  assert.match(await page.title(), /^Switch to version 2/);
+  assert.match(await page.title(), /^Applying TILL/);
+  await page.getByRole("link", { name: "Applications" }).click();
+  await page.locator(".state.bad", { hasText: "Deployment failed" }).waitFor();
   await page.getByRole("link", { name: "shop" }).click();
+  await page.locator("#trouble .log", { hasText: "there is no till" }).waitFor();
+  await press(page, "Keep version 1 running");
+  await page.locator("#trouble .trouble").waitFor({ state: "hidden" });
   await page.getByRole("link", { name: "Logs" }).click();
   await page.locator(".log", { hasText: "there is no till" }).waitFor();
   await page.getByRole("searchbox").fill("IS OPEN");
@@ -66,7 +74,7 @@ await tell(modules, pictures, async (open) => {
   await front.reload();
   assert.equal(await front.textContent("body"), "closed for ever");
   await page.getByRole("link", { name: "shop" }).first().click();
-  await press(page, "Roll back");
+  await press(page, "Roll back to here");
   await page.getByRole("dialog").getByRole("button", { name: "Roll back" }).click();
   await page.locator("#job .state", { hasText: "done" }).waitFor();
   await front.reload();
@@ -102,6 +110,20 @@ await tell(modules, pictures, async (open) => {
   await colleague.getByRole("link", { name: "shop" }).click();
   await colleague.locator("#head .state", { hasText: "Running" }).waitFor();
   assert.equal(await colleague.getByRole("button", { name: "Restart" }).count(), 0);
+  await colleague.goto(`${base}/new`);
+  await colleague.getByText("Only the developers of a workspace").waitFor();
+  await colleague.goto(`${base}/no/such/page`);
+  await colleague.getByRole("heading", { name: "Page not found" }).waitFor();
+
+  await colleague.goto(`${base}/account`);
+  await colleague.getByLabel("Current password").fill(PASSWORD);
+  await colleague.getByLabel("New password", { exact: true }).fill(`${PASSWORD} two`);
+  await colleague.getByLabel("Repeat new password").fill(`${PASSWORD} two`);
+  await press(colleague, "Change password");
+  await colleague.getByText("Your password was changed").waitFor();
+  await colleague.getByLabel("Token name").fill("dashboard");
+  await press(colleague, "Create token");
+  assert.match(await colleague.locator("[data-copy]").textContent(), /^pm_/);
   await colleague.goto(`${base}/people`);
   await colleague.getByText("Only administrators can see this page").waitFor();
 

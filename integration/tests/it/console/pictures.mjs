@@ -19,11 +19,10 @@ await tell(modules, pictures, async (open) => {
   await page.getByRole("link", { name: "shop", exact: true }).click();
   await page.getByRole("link", { name: "minutes" }).click();
   await page.locator("#graphs path").first().waitFor({ state: "attached" });
-  await take("application");
-
-  await page.getByRole("link", { name: "Releases" }).click();
-  await page.getByRole("link", { name: "failed" }).first().click();
-  await page.locator(".trouble").first().waitFor();
   await take("failure");
+
+  await press(page, "Keep version 1 running");
+  await page.setViewportSize({ width: 1180, height: 1020 });
+  await take("application");
   await press(page, "Sign out");
 });

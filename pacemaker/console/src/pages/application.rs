@@ -11,6 +11,8 @@ mod releases;
 mod repository;
 mod services;
 mod settings;
+mod timeline;
+mod trouble;
 
 use std::sync::Arc;
 
@@ -24,7 +26,7 @@ use maud::{Markup, html};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
 use crate::labels::{standing, state};
-use crate::page::{FormResponse, Page, Section, ask, go};
+use crate::page::{FormResponse, Page, Section, go};
 use crate::rights::Rights;
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -105,12 +107,6 @@ impl ApplicationPage {
                 @for url in view.urls.iter().take(1) { a .button href=(url) rel="noreferrer" { "Open" } }
                 @if self.may_change() && view.current.is_some() {
                     form method="post" action=(self.path("/restart")) { button { "Restart" } }
-                    @if let Some(previous) = view.previous {
-                        form method="post" action=(self.path("/rollback")) {
-                            (ask(&format!("Roll back to version {previous} and its settings?")))
-                            button { "Roll back" }
-                        }
-                    }
                 }
             }
             nav .tabs aria-label="Application" {

@@ -1,30 +1,32 @@
-//! The list of applications, and the form that deploys a repository.
+//! The list of applications.
 
+use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Router;
 use common::api::applications::LIST;
-use common::api::repositories::{CONNECT, ConnectRepository, FETCH};
-use common::api::statistics::{APPLICATIONS, Series, StatisticsQuery};
-use common::api::{ApplicationFilter, ApplicationView, CreateWorkspace, NoQuery, workspaces};
-use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
-use common::repository::Keys;
+use common::api::statistics::{APPLICATIONS, Point, StatisticsQuery};
+use common::api::{
+    ApplicationFilter, ApplicationView, CreateWorkspace, JobFilter, VersionState, jobs, workspaces,
+};
+use common::id::{ApplicationId, NodeId, WorkspaceStub};
 use common::rights::UserRole;
-use common::secret::Secret;
+use futures_util::future::join_all;
 use http::StatusCode;
 use maud::{Markup, html};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
+use super::jobs::failed_deployment;
 use crate::api_calls::{PageResult, Refusal, Visitor};
-use crate::labels::{Tone, bytes, current, filled, milli, missing, standing, state, time};
+use crate::graph::{has_request_count, is_measured, spark};
+use crate::labels::{Tone, author, bytes, current, milli, missing, standing, state, time, word};
 use crate::page::{FormResponse, Page, Section, form, go, page};
-use crate::{Console, graph, problems, session};
+use crate::{Console, problems};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/", page(list))
-        .route("/new", page(new).merge(form(connect)))
         .route("/workspaces", form(create_workspace))
 }
 
@@ -34,7 +36,86 @@ const GLANCE_SECONDS: u64 = 1800;
 /// The largest number of applications for which the list shows figures; `pm top` has them for more.
 const FIGURES_MAX: usize = 300;
 
-async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
+/// The largest number of applications whose last job is read for each update of the list, to see if it failed.
+const FAILURES_SEARCHED: usize = 50;
+
+/// The column that the list is sorted by. Figures and times descend.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum SortColumn {
+    Name,
+    #[default]
+    State,
+    Requests,
+    Memory,
+    Deployed,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+struct ListQuery {
+    #[serde(default)]
+    sort: SortColumn,
+}
+
+/// An application in the list.
+struct ApplicationRow<'a> {
+    view: &'a ApplicationView,
+    standing: (Tone, String),
+    has_failed_deployment: bool,
+    points: &'a [Point],
+}
+
+impl ApplicationRow<'_> {
+    /// Orders by urgency. All healthy states are equal, so that a row does not move during a deployment.
+    fn urgency(&self) -> (Tone, bool) {
+        let tone = if self.has_failed_deployment {
+            Tone::Bad
+        } else {
+            self.standing.0
+        };
+        (tone.min(Tone::Busy), self.standing.0 != Tone::Bad)
+    }
+
+    fn compare(&self, other: &Self, column: SortColumn) -> Ordering {
+        let last = |row: &Self| row.points.last().copied().unwrap_or_default();
+        let deployed = |row: &Self| current(row.view).map(|version| version.created);
+        let name = |row: &Self| (row.view.name.to_lowercase(), row.view.workspace.clone());
+        let order = match column {
+            SortColumn::Name => Ordering::Equal,
+            SortColumn::State => self.urgency().cmp(&other.urgency()),
+            SortColumn::Requests => last(other).requests.cmp(&last(self).requests),
+            SortColumn::Memory => last(other).memory.cmp(&last(self).memory),
+            SortColumn::Deployed => deployed(other).cmp(&deployed(self)),
+        };
+        order.then_with(|| name(self).cmp(&name(other)))
+    }
+}
+
+/// The applications whose last deployment failed, the most recent first.
+async fn failed_deployments(visitor: &Visitor, views: &[ApplicationView]) -> Vec<ApplicationId> {
+    let suspects = views.iter().filter_map(|view| {
+        let newest = view.versions.first()?;
+        let is_suspect = newest.is_untried && newest.state != VersionState::Running;
+        is_suspect.then_some((newest.created, view))
+    });
+    let mut suspects: Vec<_> = suspects.collect();
+    suspects.sort_by_key(|(created, _)| Reverse(*created));
+    let mut asked = Vec::new();
+    for (_, view) in suspects.into_iter().take(FAILURES_SEARCHED) {
+        asked.push(async move {
+            let filter = JobFilter {
+                application: Some(view.id),
+                limit: Some(1),
+                ..JobFilter::default()
+            };
+            let jobs = visitor.get(&jobs::LIST, (), &filter).await.ok()?;
+            failed_deployment(view, &jobs).map(|_| view.id)
+        });
+    }
+    join_all(asked).await.into_iter().flatten().collect()
+}
+
+async fn list(visitor: Visitor, (): (), asked: ListQuery) -> PageResult<Page> {
     let filter = ApplicationFilter::default();
     let statistics = StatisticsQuery {
         last: Some(GLANCE_SECONDS),
@@ -48,21 +129,26 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
         problems::of(&visitor),
     );
     let (views, rights) = (views?, rights?);
-    let missing = missing(statistics.as_ref().map_or(&[][..], |one| &one.silent));
+    let failed = failed_deployments(&visitor, &views).await;
+    let silent = statistics.as_ref().map_or(&[][..], |one| &one.silent);
     // Each change of a figure sends the whole list to every open page.
-    let statistics = statistics.filter(|_| views.len() <= FIGURES_MAX);
-    let series = statistics.map(|statistics| statistics.series);
-    let series: BTreeMap<ApplicationId, Series> = series
-        .unwrap_or_default()
-        .into_iter()
-        .map(|one| (one.application, one))
+    let figures = statistics.iter().filter(|_| views.len() <= FIGURES_MAX);
+    let series = figures.flat_map(|statistics| &statistics.series);
+    let points: BTreeMap<_, _> = series
+        .map(|one| (one.application, &one.points[..]))
         .collect();
-    // List managed database servers separately.
-    let (servers, own): (Vec<_>, Vec<_>) = views.iter().partition(|view| view.name.contains('.'));
-    let troubled = views.iter().map(|view| (view, standing(view)));
-    let troubled: Vec<_> = troubled
-        .filter(|(_, (tone, _))| *tone == Tone::Bad)
-        .collect();
+    let rows = views.iter().map(|view| ApplicationRow {
+        view,
+        standing: standing(view),
+        has_failed_deployment: failed.contains(&view.id),
+        points: points.get(&view.id).copied().unwrap_or_default(),
+    });
+    let mut rows: Vec<_> = rows.collect();
+    rows.sort_by(|a, b| a.compare(b, asked.sort));
+    // Managed database servers are folded away while they work.
+    let is_folded =
+        |row: &ApplicationRow<'_>| row.view.name.contains('.') && row.standing.0 != Tone::Bad;
+    let (servers, own): (Vec<_>, Vec<_>) = rows.into_iter().partition(is_folded);
     let may_deploy = rights.in_some_workspace(UserRole::Developer);
     let page = Page::new(Section::Applications, "Applications").still(html! {
         div .head {
@@ -83,15 +169,10 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     let page = page.live(
         "list",
         html! {
-            @if !troubled.is_empty() {
-                ul .trouble { @for (view, (_, words)) in &troubled {
-                    li { a href={ "/apps/" (view.id) } { (view.name) } ": " (words) }
-                } }
-            }
-            (table(&own, &series))
-            (missing)
+            (table(&own, asked.sort, silent))
+            (missing(silent))
             @if !servers.is_empty() {
-                details .below { summary { "Database servers (" (servers.len()) ")" } (table(&servers, &series)) }
+                details .below { summary { "Database servers (" (servers.len()) ")" } (table(&servers, asked.sort, silent)) }
             }
         },
     );
@@ -137,58 +218,69 @@ async fn create_workspace(visitor: Visitor, (): (), new: NewWorkspace) -> PageRe
     go("/")
 }
 
-fn table(views: &[&ApplicationView], series: &BTreeMap<ApplicationId, Series>) -> Markup {
-    let first = views.first().map(|view| &view.workspace);
-    let has_workspaces = views.iter().any(|view| Some(&view.workspace) != first);
-    html! {
-        table .rows {
-            thead { tr {
-                th { "Application" } th { "State" } th .wide { "Requests" } th .wide { "Memory" } th .wide { "Version" }
-            } }
-            tbody {
-                @for view in views {
-                    @let (tone, words) = standing(view);
-                    tr data-text={ (view.name) " " (view.workspace) } {
-                        th scope="row" {
-                            a .row href={ "/apps/" (view.id) } { (view.name) }
-                            @if has_workspaces { small { (view.workspace) } }
-                        }
-                        td { (state(tone, &words)) }
-                        td .wide { (requests(series.get(&view.id))) }
-                        td .wide { (memory(series.get(&view.id))) }
-                        td .wide { (version(view)) }
-                    }
-                }
+fn table(rows: &[ApplicationRow<'_>], sort: SortColumn, silent: &[NodeId]) -> Markup {
+    let first = rows.first().map(|row| &row.view.workspace);
+    let has_workspaces = rows.iter().any(|row| Some(&row.view.workspace) != first);
+    let header = |column: SortColumn, label: &str| {
+        let is_figure = !matches!(column, SortColumn::Name | SortColumn::State);
+        let direction = if is_figure { "descending" } else { "ascending" };
+        html! {
+            th .wide[is_figure] aria-sort=[(column == sort).then_some(direction)] {
+                a href={ "?sort=" (word(&column)) } { (label) }
             }
+        }
+    };
+    html! {
+        table .rows .dense {
+            thead { tr {
+                (header(SortColumn::Name, "Application")) (header(SortColumn::State, "State"))
+                (header(SortColumn::Requests, "Requests")) (header(SortColumn::Memory, "Memory"))
+                (header(SortColumn::Deployed, "Current version"))
+            } }
+            tbody { @for row in rows {
+                @let (view, (tone, words)) = (row.view, &row.standing);
+                @let memory = row.points.last().filter(|point| is_measured(point));
+                tr data-text={ (view.name) " " (view.workspace) } {
+                    th scope="row" {
+                        a .row href={ "/apps/" (view.id) } { (view.name) }
+                        @if has_workspaces { " " small { (view.workspace) } }
+                    }
+                    td {
+                        @if view.current.is_some() || !row.has_failed_deployment { (state(*tone, words)) " " }
+                        @if row.has_failed_deployment { (state(Tone::Bad, "Deployment failed")) }
+                    }
+                    td .wide { (requests(row.points, silent)) }
+                    td .wide { @match memory { Some(point) => (bytes(point.memory)), None => "–" } }
+                    td .wide { (version(view)) }
+                }
+            } }
         }
     }
 }
 
-fn requests(series: Option<&Series>) -> Markup {
-    let Some(Series { points, .. }) = series else {
-        return html! { "–" };
+fn requests(points: &[Point], silent: &[NodeId]) -> Markup {
+    let known = |point: &Point| has_request_count(point, silent).then_some(point.requests);
+    let Some(newest) = points.last().and_then(known) else {
+        return html! { small { "no figures" } };
     };
-    let values = points.iter().map(|point| Some(point.requests)).collect();
-    let newest = points.last().map_or(0, |point| point.requests);
     html! {
-        (graph::spark(values, "Requests in the last half hour"))
+        (spark(points.iter().map(known).collect(), "Requests in the last half hour"))
         span .figure { (milli(newest * 1000 / 60)) "/s" }
     }
-}
-
-fn memory(series: Option<&Series>) -> Markup {
-    let newest = series.and_then(|series| series.points.last());
-    let memory = newest.map_or(0, |point| point.memory);
-    html! { @if memory > 0 { (bytes(memory)) } @else { "–" } }
 }
 
 fn version(view: &ApplicationView) -> Markup {
     let Some(version) = current(view) else {
         return html! { "–" };
     };
+    let committer = version
+        .revision
+        .as_ref()
+        .filter(|_| version.repeats.is_none());
+    let by = committer.map(|revision| revision.author.as_str());
     html! {
-        (version.number) ", " (time(version.created))
-        @if let Some(revision) = &version.revision { small { (revision) } }
+        span title=[version.revision.as_ref()] { (version.number) " · " (time(version.created)) }
+        @if let Some(by) = by.or_else(|| version.by.as_deref().map(author)) { " " small { "by " (by) } }
     }
 }
 
@@ -205,110 +297,4 @@ fn nothing_yet(may_deploy: bool) -> Markup {
             }
         }
     }
-}
-
-/// Initial values of the form.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-struct NewApplicationForm {
-    application: String,
-    workspace: String,
-    url: String,
-    branch: String,
-}
-
-async fn new(visitor: Visitor, (): (), known: NewApplicationForm) -> PageResult<Page> {
-    let (workspaces, rights) = tokio::join!(
-        visitor.get(&workspaces::LIST, (), &NoQuery {}),
-        visitor.rights(),
-    );
-    let workspaces = workspaces?;
-    let workspaces = rights?.among(UserRole::Developer, &workspaces);
-    Ok(Page::new(Section::Applications, "Deploy a repository").still(html! {
-        h1 { "Deploy a repository" }
-        p { "The cluster fetches the repository, works out how to build the application, and runs it. "
-            "To deploy every push automatically, add the webhook that the next page shows." }
-        form .fields method="post" action="/new" {
-            label { "Repository URL" input name="url" value=(known.url) placeholder="https://github.com/you/shop.git" required autofocus; }
-            label { "Application name" input name="application" value=(known.application) placeholder="shop" autocapitalize="none" required; }
-            label { "Workspace"
-                select name="workspace" {
-                    @for workspace in &workspaces {
-                        option value=(workspace.stub) selected[workspace.stub.as_str() == known.workspace] { (workspace.name) }
-                    }
-                }
-            }
-            label { "Branch" input name="branch" value=(known.branch) placeholder="main branch" autocapitalize="none"; }
-            details {
-                summary { "Private repository" }
-                p .hint { "For HTTPS, enter a username and a token or password. For SSH, enter a private key and the host's line from known_hosts." }
-                label { "Username" input name="user" autocomplete="off"; }
-                label { "Token or password" input type="password" name="password" autocomplete="off"; }
-                label { "Private key" textarea name="private_key" rows="3" autocomplete="off" spellcheck="false" {} }
-                label { "Host key" input name="known_hosts" autocomplete="off"; }
-            }
-            label .check { input type="checkbox" name="previews" value="yes"; "Create a preview for each pull request" }
-            button .main { "Deploy" }
-        }
-    }))
-}
-
-#[derive(Deserialize)]
-struct NewRepository {
-    url: String,
-    application: String,
-    workspace: WorkspaceStub,
-    branch: String,
-    user: String,
-    password: String,
-    private_key: String,
-    known_hosts: String,
-    #[serde(default)]
-    previews: Option<String>,
-}
-
-async fn connect(visitor: Visitor, (): (), new: NewRepository) -> PageResult<FormResponse> {
-    let text = |text: &str| filled(text).map(str::to_owned);
-    let secret = |text: &str| filled(text).map(|text| Secret::new(text.to_owned()));
-    let application = ApplicationName::parse(new.application.trim()).map_err(|error| {
-        Refusal::new(
-            StatusCode::UNPROCESSABLE_ENTITY,
-            "This is not a valid application name.",
-            error.to_string(),
-        )
-    })?;
-    let keys = Keys {
-        user: text(&new.user),
-        password: secret(&new.password),
-        // A key must end with a line break, which forms remove.
-        private_key: filled(&new.private_key)
-            .map(|key| Secret::new(format!("{}\n", key.replace("\r\n", "\n")))),
-        known_hosts: text(&new.known_hosts),
-    };
-    let hook = session::new_secret().ok();
-    let request = ConnectRepository {
-        workspace: new.workspace,
-        application,
-        url: new.url.trim().to_owned(),
-        branch: text(&new.branch),
-        has_previews: new.previews.is_some(),
-        keys: (keys != Keys::default()).then_some(keys),
-        hook_secret: hook.clone(),
-    };
-    let repository = visitor.change(&CONNECT, (), &request).await?;
-    let id = repository.application;
-    visitor.change(&FETCH, id, &()).await?;
-    let secret = hook.as_ref().map_or("", Secret::reveal);
-    let page = Page::new(Section::Applications, "Fetching the repository").still(html! {
-        h1 { "Fetching " (request.application) "…" }
-        p { a .button .main href={ "/apps/" (id) "/repository" } { "View progress" } }
-        h2 { "Deploy every push automatically" }
-        p { "Add a webhook to the repository for pushes" @if request.has_previews { " and pull requests" }
-            ", with the content type " code { "application/json" } ". Copy the secret now: you will not see it again." }
-        dl .facts {
-            dt { "URL" } dd { code data-copy { (repository.hook) } }
-            dt { "Secret" } dd { code data-copy { (secret) } }
-        }
-    });
-    Ok(FormResponse::Show(Box::new(page)))
 }

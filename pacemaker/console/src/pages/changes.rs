@@ -9,7 +9,7 @@ use maud::html;
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
 use crate::labels::time;
-use crate::page::{Page, Section, page, sentence};
+use crate::page::{Page, Section, folded, page};
 
 /// The number of changes on a page.
 const CHANGES_SHOWN: u64 = 100;
@@ -34,13 +34,13 @@ async fn list(visitor: Visitor, (): (), asked: ChangeFilter) -> PageResult<Page>
             @if changes.is_empty() { p .empty { "No changes yet." } }
             @else {
                 table .rows {
-                    thead { tr { th { "Change" } th { "Scope" } th { "User" } th .wide { "Time" } } }
+                    thead { tr { th { "Change" } th .wide { "Scope" } th { "User" } th .wide { "Time" } } }
                     tbody { @for change in &changes {
                         @let place = change.application.as_deref();
                         @let place = place.or_else(|| change.workspace.as_ref().map(|stub| stub.as_str()));
                         tr data-text={ (change.text) " " (place.unwrap_or_default()) " " (change.by) } {
-                            td { (sentence(&change.text)) }
-                            td { (place.unwrap_or("cluster")) }
+                            td .value { (folded(&change.text)) small .narrow { (place.unwrap_or("cluster")) } }
+                            td .wide { (place.unwrap_or("cluster")) }
                             td {
                                 (change.by) @if let Some(address) = change.address { small { (address) } }
                                 small .narrow { (time(change.at)) }

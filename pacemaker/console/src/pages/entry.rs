@@ -140,6 +140,7 @@ async fn entrance(
                 }
             }
             p .hint { "No password yet, or forgot it? Ask an administrator for a link." }
+            @if guard::is_local(headers) { p .hint { "On the cluster's own machine, " code { "pm console" } " signs you in without a password." } }
         }
     });
     let status = problem.and_then(|problem| StatusCode::from_u16(problem.status).ok());
@@ -149,7 +150,13 @@ async fn entrance(
 /// The error of the last attempt.
 fn complaint(problem: Option<&Problem>) -> Markup {
     problem.map_or(NOTHING, |problem| {
-        html! { p .trouble role="alert" { (sentence(problem.words())) } }
+        let is_busy = problem.status == StatusCode::SERVICE_UNAVAILABLE.as_u16();
+        let words = if is_busy {
+            "The cluster is busy. Try again in a moment."
+        } else {
+            problem.words()
+        };
+        html! { p .trouble role="alert" { (sentence(words)) } }
     })
 }
 
@@ -216,11 +223,16 @@ async fn begin(
             "Use HTTPS to sign in.",
         ));
     }
+    new_session(visitor, proof).await.map(NewSession)
+}
+
+/// Logs in, and returns the token of the new session.
+pub(super) async fn new_session(visitor: &Visitor, proof: LogInProof) -> PageResult<Secret> {
     let token = session::new_secret().map_err(|error| no_randomness(&error))?;
     let hash = Digest::of(token.reveal().as_bytes());
     let request = LogInRequest { hash, proof };
     visitor.change(&LOG_IN, (), &request).await?;
-    Ok(NewSession(token))
+    Ok(token)
 }
 
 /// The error if no secret can be created.
@@ -303,13 +315,16 @@ fn welcome(headers: &HeaderMap, invitation: &str, problem: Option<&Problem>) -> 
     if let Some(page) = unsafe_way(headers) {
         return page.into_response();
     }
+    // The field is only needed if the link had no invitation, or one that was not accepted.
+    let is_refused =
+        problem.is_some_and(|problem| problem.status == StatusCode::UNAUTHORIZED.as_u16());
     let page = Page::new(Section::Outside, "Welcome").still(html! {
         div .entrance {
             h1 { "Welcome" }
             p { "Choose a password of at least " (PASSWORD_MIN_CHARACTERS) " characters. Four unrelated words work well." }
             (complaint(problem))
             form method="post" action="/invitation" {
-                label data-hide-when-filled { "Invitation" input name="invitation" value=(invitation) autocomplete="off" data-from-fragment required; }
+                label hidden[!invitation.is_empty() && !is_refused] { "Invitation" input name="invitation" value=(invitation) autocomplete="off" data-from-fragment required; }
                 label { "Password" input type="password" name="password" autocomplete="new-password" minlength=(PASSWORD_MIN_CHARACTERS) required; }
                 label { "Repeat password" input type="password" name="again" autocomplete="new-password" required; }
                 button .main { "Sign in" }

@@ -8,9 +8,9 @@ use axum::response::Response;
 use axum::routing::get;
 use common::api::applications::VIEW;
 use common::api::jobs::{self, ABORT};
-use common::api::{NoQuery, WatchQuery};
+use common::api::{ApplicationView, NoQuery, WatchQuery};
 use common::id::JobId;
-use common::job::{Job, JobFailure, JobKind, JobState, Step};
+use common::job::{Job, JobFailure, JobKind, JobState, Step, StepName};
 use common::rights::UserRole;
 use http::HeaderMap;
 use maud::{Markup, html};
@@ -18,8 +18,8 @@ use maud::{Markup, html};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::follow::{self, Resume};
-use crate::labels::{Tone, capitalized, state, time, took, word};
-use crate::output::{Lines, viewer};
+use crate::labels::{Tone, author, capitalized, changed_variables, counted, state, time, took};
+use crate::output::{Lines, last_lines, viewer};
 use crate::page::{FormResponse, Page, Section, ask, form, go, page, sentence};
 use crate::tails::Log;
 
@@ -50,6 +50,7 @@ async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
     let may_abort = application
         .as_ref()
         .is_some_and(|view| rights.over(UserRole::Developer, view));
+    let title = title(job, application.as_ref());
     let name = application.map_or_else(|| "a deleted application".to_owned(), |view| view.name);
     let (lines, offset) = first_output(&visitor, id).await;
     let is_over = job.state.is_final();
@@ -59,10 +60,10 @@ async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
     } else {
         "No output yet."
     };
-    Ok(Page::new(Section::Applications, format!("{} · {name}", title(job)))
+    Ok(Page::new(Section::Applications, format!("{title} · {name}"))
         .live("job", html! {
             div .head {
-                h1 { (title(job)) @if job.kind == JobKind::Run { " in " } @else { " of " } a href={ "/apps/" (job.application) } { (name) } }
+                h1 { (title) " · " a href={ "/apps/" (job.application) } { (name) } }
                 (job_state(job))
                 span .space {}
                 @if !is_over && may_abort {
@@ -72,12 +73,12 @@ async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
                     }
                 }
             }
-            p .hint { "Started" @if let Some(by) = &job.by { " by " (by) } " " (time(job.created)) }
+            p .hint { "Started" @if let Some(by) = &job.by { " by " (author(by)) } " " (time(job.created)) }
             @if let Some(failure) = &job.failure { (why(job, failure)) }
             @if job.state == JobState::Succeeded && job.kind != JobKind::Run && !view.urls.is_empty() {
                 p { "Available at " @for url in &view.urls { a href=(url) rel="noreferrer" { (url) } " " } }
             }
-            ol .steps { @for step in &job.steps { (one(step)) } }
+            (phases(job))
         })
         .still(html! {
             h2 { "Output" }
@@ -114,34 +115,64 @@ fn why(job: &Job, failure: &JobFailure) -> Markup {
         section .trouble {
             h2 { (sentence(&failure.message)) }
             p { (sentence(job.aftermath())) }
-            @if !failure.output_tail.is_empty() { pre .log { (failure.output_tail) } }
-            div .actions {
-                a .button href={ "/apps/" (job.application) "/logs" } { "View logs" }
-            }
+            (last_lines(&failure.output_tail))
+            @if failure.instance.is_some() { a .button href={ "/apps/" (job.application) "/logs" } { "View logs" } }
         }
     }
 }
 
-fn one(step: &Step) -> Markup {
-    let (tone, words) = match step.state {
-        // Steps after the one that failed are aborted too.
-        JobState::Aborted => (Tone::Off, "Skipped"),
-        state => tone_of(state),
-    };
-    let length = step
-        .started
-        .zip(step.ended)
-        .map(|(started, ended)| took(ended.since(started)));
+/// The phase that a step belongs to. Users do not need to know the scheduler's steps.
+const fn phase(kind: JobKind, step: StepName) -> &'static str {
+    match (kind, step) {
+        (JobKind::Delete, StepName::Package) => "Backup",
+        (JobKind::Deploy, StepName::Services)
+        | (_, StepName::Source | StepName::Manifest | StepName::Prepare | StepName::Package) => {
+            "Build"
+        }
+        (_, StepName::Services) => "Services",
+        (_, StepName::Release) => "Release commands",
+        (_, StepName::Place | StepName::Register | StepName::Start) => "Start",
+        (_, StepName::Healthy) => "Check",
+        (JobKind::Stop | JobKind::Delete, StepName::Drain)
+        | (_, StepName::Stop | StepName::Deregister) => "Stop",
+        (_, StepName::Route | StepName::Promote | StepName::Drain | StepName::Retire) => "Switch",
+        (_, StepName::Run) => "Run",
+    }
+}
+
+fn phases(job: &Job) -> Markup {
+    let name = |step: &Step| phase(job.kind, step.name);
     html! {
-        li .(tone.class()) {
-            span .name { (capitalized(&word(&step.name))) }
-            span .unseen { (words) }
-            @if let Some(length) = length { small { (length) } }
-        }
+        ol .steps { @for steps in job.steps.chunk_by(|a, b| name(a) == name(b)) {
+            @let unfinished = steps.iter().find(|step| step.state != JobState::Succeeded);
+            @let (tone, words) = match unfinished.map_or(JobState::Succeeded, |step| step.state) {
+                // Steps after the one that failed are aborted too.
+                JobState::Aborted => (Tone::Off, "Skipped"),
+                state => tone_of(state),
+            };
+            @let started = steps.first().and_then(|step| step.started);
+            @let ended = unfinished.or_else(|| steps.last()).and_then(|step| step.ended);
+            li .(tone.class()) {
+                span .name { (steps.first().map_or("", name)) }
+                span .unseen { (words) }
+                @if let Some((started, ended)) = started.zip(ended) { small { (took(ended.since(started))) } }
+            }
+        } }
     }
 }
 
-const fn tone_of(job: JobState) -> (Tone, &'static str) {
+/// The job that failed to deploy the newest version, unless another job has followed. `jobs` are newest first.
+pub(super) fn failed_deployment<'a>(
+    view: &ApplicationView,
+    jobs: &'a [Job],
+) -> Option<(&'a Job, &'a JobFailure)> {
+    let (newest, job) = view.versions.first().zip(jobs.first())?;
+    let has_failed = newest.is_untried && job.version == newest.id && job.state == JobState::Failed;
+    Some((job, job.failure.as_ref().filter(|_| has_failed)?))
+}
+
+/// The tone and label of a job's state.
+pub(super) const fn tone_of(job: JobState) -> (Tone, &'static str) {
     match job {
         JobState::Waiting => (Tone::Off, "Waiting"),
         JobState::Running => (Tone::Busy, "Running"),
@@ -158,7 +189,20 @@ pub(super) fn job_state(job: &Job) -> Markup {
 }
 
 /// The title of a job.
-pub(super) fn title(job: &Job) -> String {
+pub(super) fn title(job: &Job, application: Option<&ApplicationView>) -> String {
+    let mut versions = application.into_iter().flat_map(|view| &view.versions);
+    let created = versions.find(|one| one.id == job.version && one.created == job.created);
+    if let Some(repeated) = created.filter(|one| one.repeats.is_some()) {
+        let Some(change) = &repeated.change else {
+            return "Restart".to_owned();
+        };
+        return match changed_variables(change).as_slice() {
+            [] => capitalized(&change.replace('`', "")),
+            [name] if change.starts_with("unset") => format!("Removing {name}"),
+            [name] => format!("Applying {name}"),
+            names => format!("Applying {}", counted(names.len(), "variable")),
+        };
+    }
     let version = job.version_number;
     match job.kind {
         JobKind::Deploy => format!("Deployment of version {version}"),

@@ -23,6 +23,7 @@ use super::entry::no_randomness;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::labels::{Tone, state, time};
 use crate::page::{FormResponse, Page, Section, ask, form, go, page};
+use crate::rights::Rights;
 use crate::{Console, session};
 
 /// How long an invitation is valid. The page that shows its link says so too.
@@ -39,7 +40,8 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 
 async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     let filter = ApplicationFilter::default();
-    let (people, workspaces, applications) = tokio::join!(
+    let (rights, people, workspaces, applications) = tokio::join!(
+        visitor.rights(),
         visitor.get(&LIST, (), &NoQuery {}),
         visitor.get(&workspaces::LIST, (), &NoQuery {}),
         visitor.get(&APPLICATIONS, (), &filter),
@@ -55,7 +57,7 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
         }
         Err(refusal) => return Err(refusal),
     };
-    let places = places(&workspaces?, &applications?);
+    let places = places(&rights?, &workspaces?, &applications?);
     Ok(page
         .still(html! { div .head { h1 { "Users" } } })
         .live("people", html! {
@@ -89,12 +91,21 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
         }))
 }
 
-/// The possible scopes of a role: the value in the form, and the label.
-fn places(workspaces: &[Workspace], applications: &[ApplicationView]) -> Vec<(String, String)> {
-    let mut places = vec![(String::new(), "Whole cluster".to_owned())];
+/// The scopes that the visitor can see: the value in the form, and the label.
+pub(super) fn places(
+    rights: &Rights,
+    workspaces: &[Workspace],
+    applications: &[ApplicationView],
+) -> Vec<(String, String)> {
+    let mut places = Vec::new();
+    if rights.everywhere(UserRole::Viewer) {
+        places.push((String::new(), "Whole cluster".to_owned()));
+    }
     for workspace in workspaces {
         let stub = &workspace.stub;
-        places.push((format!("w:{stub}"), format!("Workspace {}", workspace.name)));
+        if rights.in_workspace(UserRole::Viewer, stub) {
+            places.push((format!("w:{stub}"), format!("Workspace {}", workspace.name)));
+        }
         let own = applications.iter().filter(|one| one.workspace == *stub);
         let own = own.filter(|one| !one.name.contains('.'));
         places.extend(own.map(|one| {
@@ -139,7 +150,7 @@ fn row(person: &PersonView) -> Markup {
     }
 }
 
-fn role_in_words(role: &RoleView) -> Markup {
+pub(super) fn role_in_words(role: &RoleView) -> Markup {
     html! {
         (role.role)
         @match (&role.application, &role.workspace) {
@@ -157,7 +168,8 @@ struct RoleForm {
     place: String,
 }
 
-fn wrong(title: &str, why: impl Into<String>) -> Refusal {
+/// The error for a value in a form.
+pub(super) fn wrong(title: &str, why: impl Into<String>) -> Refusal {
     Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, title, why)
 }
 
@@ -179,21 +191,22 @@ impl RoleForm {
                 .map_err(|error: NoUserRole| wrong("This is not a role.", error.to_string())),
         }
     }
+}
 
-    fn place(&self) -> PageResult<(Option<WorkspaceStub>, Option<ApplicationId>)> {
-        let odd = || wrong("This scope does not exist.", "Choose one from the list.");
-        match self.place.split_once(':') {
-            None if self.place.is_empty() => Ok((None, None)),
-            Some(("w", stub)) => Ok((Some(WorkspaceStub::parse(stub).map_err(|_| odd())?), None)),
-            Some(("a", id)) => Ok((None, Some(id.parse().map_err(|_| odd())?))),
-            Some(_) | None => Err(odd()),
-        }
+/// Parses a value from [`places`].
+pub(super) fn scope(place: &str) -> PageResult<(Option<WorkspaceStub>, Option<ApplicationId>)> {
+    let odd = || wrong("This scope does not exist.", "Choose one from the list.");
+    match place.split_once(':') {
+        None if place.is_empty() => Ok((None, None)),
+        Some(("w", stub)) => Ok((Some(WorkspaceStub::parse(stub).map_err(|_| odd())?), None)),
+        Some(("a", id)) => Ok((None, Some(id.parse().map_err(|_| odd())?))),
+        Some(_) | None => Err(odd()),
     }
 }
 
 async fn invite(visitor: Visitor, (): (), given: RoleForm) -> PageResult<FormResponse> {
     let name = given.person()?;
-    let (workspace, application) = given.place()?;
+    let (workspace, application) = scope(&given.place)?;
     let role = given.role()?.ok_or_else(|| {
         wrong(
             "An invitation needs a role.",
@@ -239,7 +252,7 @@ async fn link(
 }
 
 async fn set_role(visitor: Visitor, (): (), given: RoleForm) -> PageResult<FormResponse> {
-    let (workspace, application) = given.place()?;
+    let (workspace, application) = scope(&given.place)?;
     let request = SetRole {
         person: Some(given.person()?),
         group: None,

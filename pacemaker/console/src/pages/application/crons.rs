@@ -11,11 +11,11 @@ use common::id::{ApplicationId, RunId};
 use maud::{Markup, html};
 
 use super::ApplicationPage;
-use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
 use crate::labels::{Tone, state, time, took, word};
 use crate::output::{Lines, viewer};
 use crate::page::{FormResponse, Page, form, go, page, sentence};
+use crate::{Console, schedule};
 
 /// The number of runs to list.
 const RUNS_SHOWN: u64 = 50;
@@ -29,10 +29,10 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/apps/{application}/runs/{run}", page(show_run))
 }
 
-async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
+async fn show(visitor: Visitor, id: ApplicationId, asked: RunFilter) -> PageResult<Page> {
     let filter = RunFilter {
         limit: Some(RUNS_SHOWN),
-        ..RunFilter::default()
+        ..asked
     };
     let (shown, crons, runs) = tokio::join!(
         ApplicationPage::of(&visitor, id),
@@ -50,8 +50,10 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
                     tbody { @for cron in &crons { (row(&shown, cron)) } }
                 }
             }
+            @if let Some(cron) = &filter.cron {
+                h2 { "Runs of " (cron) " " a .button .quiet href=(shown.path("/crons")) { "Show all" } }
+            } @else if !runs.is_empty() { h2 { "Runs" } }
             @if !runs.is_empty() {
-                h2 { "Runs" }
                 table .rows { tbody { @for run in &runs {
                     tr {
                         th scope="row" { a href=(shown.path(&format!("/runs/{}", run.id))) { (run.cron) } }
@@ -77,8 +79,14 @@ fn row(shown: &ApplicationPage, cron: &CronView) -> Markup {
     html! {
         tr {
             th scope="row" {
-                (cron.key())
-                small { code { (cron.runspec) } " " (cron.timezone) }
+                a href={ "?" (serde_urlencoded::to_string([("cron", cron.key())]).unwrap_or_default()) } { (cron.key()) }
+                small {
+                    @match schedule::in_words(&cron.runspec) {
+                        Some(words) => span title=(cron.runspec) { (words) },
+                        None => code { (cron.runspec) },
+                    }
+                    " (" (cron.timezone) ")"
+                }
                 small { @match &cron.command { Some(command) => code { (command) }, None => { (cron.method) " " (cron.uri) } } }
             }
             td { @if let Some(run) = &cron.last { (run_state(run)) small { (time(run.scheduled)) } } @else { "–" } }

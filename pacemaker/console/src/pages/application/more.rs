@@ -33,6 +33,11 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         visitor.get(&workspaces::LIST, (), &NoQuery {}),
     );
     let (shown, workspaces) = (shown?, workspaces?);
+    if !shown.may_change() {
+        let why =
+            html! { p .empty { "Only developers can run commands or deploy this application." } };
+        return Ok(shown.page("/more").still(why));
+    }
     let name = &shown.view.name;
     let types = current(&shown.view).map(|version| version.instance_types.as_slice());
     let mut others = shown.rights.among(UserRole::Developer, &workspaces);

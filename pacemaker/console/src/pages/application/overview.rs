@@ -1,32 +1,26 @@
-//! The overview of an application: problems and how to solve them, graphs, and instances.
+//! The overview of an application: problems and how to solve them, graphs, instances and the timeline.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Router;
 use common::api::applications::{RESTART, ROLLBACK, SCALE};
-use common::api::repositories::VIEW as REPOSITORY;
 use common::api::statistics::{APPLICATIONS, Point, SeriesOf, Statistics, StatisticsQuery};
-use common::api::why::EXPLAIN;
 use common::api::{
-    ApplicationView, Explanation, InstanceTypeView, InstanceView, JobFilter, NoQuery, ScaleRequest,
-    VersionView, WhyQuery, jobs,
+    InstanceTypeView, InstanceView, JobFilter, NoQuery, ScaleRequest, VersionView, jobs,
 };
 use common::id::{ApplicationId, InstanceId, InstanceTypeName};
-use common::instance::InstanceState;
-use common::job::JobState;
+use common::instance::{InstanceGoal, InstanceState};
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::{ApplicationPage, watch};
+use super::timeline::{EVENTS_SHOWN, timeline};
+use super::{ApplicationPage, trouble, watch};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
-use crate::graph::{Line, graph};
-use crate::labels::{
-    Tone, bytes, count_running, counted, current, latency, milli, missing, standing, state, time,
-    word,
-};
-use crate::page::{FormResponse, NOTHING, Page, ask, form, go, page, sentence};
+use crate::graph::{Line, graph, has_request_count, is_measured};
+use crate::labels::{Tone, bytes, count_running, latency, milli, missing, state, time, word};
+use crate::page::{FormResponse, Page, ask, form, go, page};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -35,9 +29,6 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/apps/{application}/rollback", form(roll_back))
         .route("/apps/{application}/scale", form(scale))
 }
-
-/// How many of the newest jobs to search for that of the newest version.
-const JOBS_SEARCHED: u64 = 10;
 
 /// The time that graphs cover.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -85,150 +76,39 @@ async fn show(visitor: Visitor, id: ApplicationId, asked: OverviewQuery) -> Page
         by: Some(SeriesOf::Instance),
         ..statistics
     };
-    let (shown, statistics, instances) = tokio::join!(
+    let filter = JobFilter {
+        application: Some(id),
+        limit: Some(EVENTS_SHOWN.into()),
+        ..JobFilter::default()
+    };
+    let (shown, jobs, statistics, instances) = tokio::join!(
         ApplicationPage::of(&visitor, id),
+        visitor.get(&jobs::LIST, (), &filter),
         visitor.soon(visitor.get(&APPLICATIONS, (), &statistics)),
         visitor.soon(visitor.get(&APPLICATIONS, (), &by_instance)),
     );
-    let shown = shown?;
-    let explanation = explain(&visitor, &shown).await;
-    let unfetched = unfetched(&visitor, &shown).await;
-    let untried = untried(&visitor, &shown).await;
+    let (shown, jobs) = (shown?, jobs?);
+    let (trouble, timeline) = tokio::join!(
+        Box::pin(trouble::boxes(&visitor, &shown, &jobs)),
+        Box::pin(timeline(&visitor, &shown, &jobs)),
+    );
+    let has_run = |version: &VersionView| {
+        !version.is_untried
+            || version
+                .instance_types
+                .iter()
+                .any(|one| count_running(one) > 0)
+    };
+    let has_graphs = shown.view.versions.iter().any(has_run);
     Ok(shown
         .page("")
+        .live("trouble", trouble)
         .live(
-            "trouble",
-            html! { (unfetched) (trouble(&shown, explanation.as_ref())) (untried) },
+            "graphs",
+            html! { @if has_graphs { (graphs(asked.last, statistics.as_ref())) } },
         )
-        .live("graphs", graphs(asked.last, statistics.as_ref()))
-        .live("instances", versions(&shown, &uses(instances))))
-}
-
-/// The explanation of a problem; none if all is well.
-async fn explain(visitor: &Visitor, shown: &ApplicationPage) -> Option<Explanation> {
-    if !matches!(standing(&shown.view).0, Tone::Bad | Tone::Odd) {
-        return None;
-    }
-    let query = WhyQuery {
-        application: Some(shown.view.id),
-        ..WhyQuery::default()
-    };
-    visitor.get(&EXPLAIN, (), &query).await.ok()
-}
-
-/// Why the repository of a new application could not be deployed.
-async fn unfetched(visitor: &Visitor, shown: &ApplicationPage) -> Markup {
-    if !shown.view.versions.is_empty() || !shown.may_change() {
-        return NOTHING;
-    }
-    let repository = visitor.get(&REPOSITORY, shown.view.id, &NoQuery {}).await;
-    let fetches = repository.map_or_else(|_| Vec::new(), |repository| repository.fetches);
-    let failure = fetches.last().and_then(|fetch| fetch.failure.as_ref());
-    html! {
-        @if let Some(failure) = failure {
-            section .trouble {
-                h2 { "Could not deploy the repository" }
-                p { (sentence(failure)) }
-                a .button href=(shown.path("/repository")) { "View repository" }
-            }
-        }
-    }
-}
-
-/// The outcome of the newest version, if it has never been current.
-async fn untried(visitor: &Visitor, shown: &ApplicationPage) -> Markup {
-    let view = &shown.view;
-    let newest = view.versions.first();
-    let newest = newest.filter(|newest| newest.is_untried && view.job.is_none());
-    let Some(version) = newest else {
-        return NOTHING;
-    };
-    let filter = JobFilter {
-        application: Some(view.id),
-        limit: Some(JOBS_SEARCHED),
-        ..JobFilter::default()
-    };
-    let jobs = visitor.get(&jobs::LIST, (), &filter).await;
-    let jobs = jobs.unwrap_or_default();
-    let job = jobs.iter().find(|job| job.version == version.id);
-    let failure = job.and_then(|job| job.failure.as_ref());
-    let is_aborted = job.is_some_and(|job| job.state == JobState::Aborted);
-    html! {
-        p .note {
-            @if let Some(failure) = failure {
-                "Deployment of version " (version.number) " failed: " (sentence(&failure.message))
-            } @else if is_aborted {
-                "Deployment of version " (version.number) " was aborted."
-            } @else {
-                "Version " (version.number) " does not receive traffic."
-            }
-            @if let Some(job) = job { " " a href={ "/jobs/" (job.id) } { "View build" } }
-        }
-    }
-}
-
-/// The current problems, most direct cause first.
-fn causes(view: &ApplicationView) -> Vec<Markup> {
-    let current = current(view).into_iter();
-    let instances = current.flat_map(|version| &version.instance_types);
-    let instances = instances.flat_map(|one| one.instances.iter().map(move |it| (one, it)));
-    let failed = instances.filter_map(|(one, it)| {
-        let failure = it.failure.as_ref().map(|failure| &failure.message);
-        let slow = it
-            .is_overloaded
-            .then_some("it is too slow for its load: scale it");
-        let why = slow.or(it.unready.as_ref().or(failure).map(String::as_str))?;
-        Some(html! { (one.name) "." (it.id) ": " (sentence(why)) })
-    });
-    let crons = view.failing_crons.iter().map(|cron| {
-        let failures = usize::try_from(cron.failures).unwrap_or(usize::MAX);
-        html! { "The cron " code { (cron.cron) } " has failed " (counted(failures, "time")) " in a row: " (sentence(&cron.outcome)) }
-    });
-    let backups = view.failing_backups.iter().map(|backup| {
-        html! {
-            "The last backup of " code { (backup.service) }
-            @match &backup.failure {
-                Some(why) => { " failed " (time(backup.at)) ": " (sentence(why)) },
-                None => { " was made " (time(backup.at)) ", and the next one is overdue." },
-            }
-        }
-    });
-    let missing = view.services.iter().filter_map(|service| {
-        let why = service.missing.as_ref()?;
-        Some(html! { "The data of " code { (service.name) } " is missing: " (sentence(why)) })
-    });
-    missing.chain(failed).chain(crons).chain(backups).collect()
-}
-
-fn trouble(shown: &ApplicationPage, explanation: Option<&Explanation>) -> Markup {
-    let view = &shown.view;
-    let (tone, words) = standing(view);
-    let causes = causes(view);
-    html! {
-        @if let Some(Explanation { lines, .. }) = explanation {
-            section .trouble {
-                h2 { (view.name) ": " (words) }
-                @if !causes.is_empty() { ul { @for cause in &causes { li { (cause) } } } }
-                details open[causes.is_empty()] {
-                    summary { "Details" }
-                    ul { @for line in lines { li { (sentence(line)) } } }
-                }
-                div .actions {
-                    a .button href=(shown.path("/logs")) { "View logs" }
-                    @if !view.failing_crons.is_empty() { a .button href=(shown.path("/crons")) { "View crons" } }
-                    @if !view.failing_backups.is_empty() { a .button href=(shown.path("/services")) { "View services" } }
-                    @if shown.may_change() && tone == Tone::Bad {
-                        @if let Some(previous) = view.previous {
-                            form method="post" action=(shown.path("/rollback")) {
-                                (ask(&format!("Roll back to version {previous} and its settings?")))
-                                button .main { "Roll back to version " (previous) }
-                            }
-                        }
-                    }
-                }
-            }
-        }
-    }
+        .live("instances", versions(&shown, &uses(instances)))
+        .live("timeline", timeline))
 }
 
 fn graphs(range: Range, statistics: Option<&Statistics>) -> Markup {
@@ -237,11 +117,22 @@ fn graphs(range: Range, statistics: Option<&Statistics>) -> Markup {
         .map(|series| series.points.as_slice())
         .unwrap_or_default();
     let seconds = statistics.map_or(1, |statistics| (statistics.step.0 / 1000).max(1));
-    let values = |value: fn(&Point) -> Option<u64>| points.iter().map(value).collect::<Vec<_>>();
-    let line = |name, class, value| Line {
-        name,
-        class,
-        values: values(value),
+    let silent = statistics.map_or(&[][..], |statistics| &statistics.silent);
+    let line = |name, class, value: fn(&Point) -> Option<u64>| {
+        let known = |point| value(point).filter(|_| has_request_count(point, silent));
+        Line {
+            name,
+            class,
+            values: points.iter().map(known).collect(),
+        }
+    };
+    let usage = |value: fn(&Point) -> u64| {
+        let known = |point| is_measured(point).then(|| value(point));
+        [Line {
+            name: "",
+            class: "first",
+            values: points.iter().map(known).collect(),
+        }]
     };
     let per_second = |count: u64| format!("{}/s", milli(count * 1000 / seconds));
     let traffic = |count: u64| format!("{}/s", bytes(count / seconds));
@@ -264,10 +155,10 @@ fn graphs(range: Range, statistics: Option<&Statistics>) -> Markup {
                 line("out", "first", |point| Some(point.bytes_out)),
                 line("in", "second", |point| Some(point.bytes_in)),
             ], traffic))
-            (graph("Memory", &[line("", "first", |point| Some(point.memory))], bytes))
-            (graph("CPU", &[line("", "first", |point| Some(point.cpu_milli))], milli))
+            (graph("Memory", &usage(|point| point.memory), bytes))
+            (graph("CPU", &usage(|point| point.cpu_milli), milli))
         }
-        (missing(statistics.map_or(&[][..], |statistics| &statistics.silent)))
+        (missing(silent))
     }
 }
 
@@ -278,6 +169,7 @@ fn uses(statistics: Option<Statistics>) -> BTreeMap<InstanceId, Point> {
         .flat_map(|statistics| statistics.series);
     series
         .filter_map(|one| Some((one.instance?, *one.points.last()?)))
+        .filter(|(_, point)| is_measured(point))
         .collect()
 }
 
@@ -292,6 +184,7 @@ fn versions(shown: &ApplicationPage, uses: &BTreeMap<InstanceId, Point>) -> Mark
         @for version in with_instances {
             h2 { "Version " (version.number)
                 @if version.is_current { " " span .hint { "current" } }
+                @else if version.retreat.is_some() { " " span .hint { "rolled back" } }
                 @else if Some(version.number) == shown.view.previous { " " span .hint { "kept running for a rollback" } }
             }
             @for one in &version.instance_types { (instance_type(shown, version, one, uses)) }
@@ -324,6 +217,12 @@ fn instance_type(
                             button .quiet aria-label={ (label) " of " (one.name) } { (sign) }
                         }
                     }
+                    span .space {}
+                    form .quantity method="post" action=(shown.path("/scale")) {
+                        input type="hidden" name="instance_type" value=(one.name);
+                        input type="number" name="quantity" min="1" value=(one.quantity) aria-label={ "Instances of " (one.name) } required;
+                        " " button .quiet { "Scale" }
+                    }
                 }
             }
             @if !one.instances.is_empty() {
@@ -344,6 +243,7 @@ fn row(shown: &ApplicationPage, instance: &InstanceView, uses: Option<&Point>) -
         InstanceState::Running if instance.unready.is_some() || instance.is_overloaded => Tone::Odd,
         InstanceState::Running => Tone::Good,
         InstanceState::Failed | InstanceState::Lost => Tone::Bad,
+        InstanceState::Registered if instance.goal == InstanceGoal::Running => Tone::Busy,
         InstanceState::Registered | InstanceState::Stopped => Tone::Off,
         InstanceState::Allocated | InstanceState::Starting | InstanceState::Stopping => Tone::Busy,
     };

@@ -12,8 +12,8 @@ use maud::{Markup, html};
 use super::{ApplicationPage, watch};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
-use crate::labels::{Tone, state, time, word};
-use crate::page::{FormResponse, Page, ask, form, page};
+use crate::labels::{Tone, author, state, time, word};
+use crate::page::{FormResponse, Page, ask, folded, form, page};
 use crate::pages::jobs::{job_state, title};
 
 /// The number of jobs to list below the versions.
@@ -52,9 +52,9 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
                 table .rows {
                     tbody { @for job in &jobs {
                         tr {
-                            th scope="row" { a href={ "/jobs/" (job.id) } { (title(job)) } }
+                            th scope="row" { a href={ "/jobs/" (job.id) } { (title(job, Some(view))) } }
                             td { (job_state(job)) }
-                            td .wide { (job.by.as_deref().unwrap_or_default()) }
+                            td .wide { (job.by.as_deref().map_or("", author)) }
                             td .wide { (time(job.created)) }
                         }
                     } }
@@ -78,14 +78,14 @@ fn row(shown: &ApplicationPage, version: &VersionView, jobs: &[Job]) -> Markup {
     let failed = jobs.iter().find(is_its_failure);
     html! {
         tr {
-            th scope="row" { (version.number) small .narrow { (what(version)) " " (time(version.created)) } }
+            th scope="row" { (version.number) div .narrow .hint { (what(version)) " " (time(version.created)) } }
             td {
                 (state(tone, &words))
                 @if let Some(job) = failed { small { a href={ "/jobs/" (job.id) } { "Deployment failed" } } }
                 @if let Some(why) = &version.retreat { small { "Rolled back because it kept crashing: " (why) } }
             }
             td .wide { (what(version)) }
-            td .wide { (time(version.created)) @if let Some(by) = &version.by { small { (by) } } }
+            td .wide { (time(version.created)) @if let Some(by) = &version.by { small { (author(by)) } } }
             td .actions { (actions(shown, version)) }
         }
     }
@@ -93,7 +93,7 @@ fn row(shown: &ApplicationPage, version: &VersionView, jobs: &[Job]) -> Markup {
 
 fn what(version: &VersionView) -> Markup {
     html! {
-        @if let Some(change) = &version.change { (change) }
+        @if let Some(change) = &version.change { (folded(change)) }
         @else if let Some(repeated) = version.repeats { "Restarted with the code of version " (repeated) }
         @else if let Some(revision) = &version.revision { (revision) small { (revision.author) } }
         @else { "Deployed" }

@@ -3,35 +3,68 @@
 use std::sync::Arc;
 
 use axum::Router;
-use common::api::NoQuery;
 use common::api::applications::VIEW as APPLICATION;
-use common::api::repositories::{DISCONNECT, FETCH, MAIN_BRANCH, RepositoryView, VIEW};
-use common::id::ApplicationId;
+use common::api::repositories::{
+    CONNECT, ConnectRepository, DISCONNECT, FETCH, MAIN_BRANCH, RepositoryView, VIEW,
+};
+use common::api::{JobFilter, NoQuery, jobs};
+use common::id::{ApplicationId, ApplicationName, JobId, VersionNumber};
 use maud::{Markup, html};
+use serde::Deserialize;
 
 use super::ApplicationPage;
-use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
 use crate::labels::{Tone, state, time};
-use crate::page::{FormResponse, Page, ask, form, go, page, sentence};
+use crate::page::{FormResponse, Page, ask, folded, form, go, page};
+use crate::pages::connect::{follow, newest, reason};
+use crate::pages::entry::no_randomness;
+use crate::pages::people::wrong;
+use crate::{Console, session};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/apps/{application}/repository", page(show))
         .route("/apps/{application}/repository/fetch", form(fetch))
+        .route("/apps/{application}/repository/secret", form(new_secret))
         .route(
             "/apps/{application}/repository/disconnect",
             form(disconnect),
         )
 }
 
-async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
+#[derive(Clone, Debug, Default, Deserialize)]
+struct FollowQuery {
+    /// The page moves on to the deployment of the first version after this one.
+    after: Option<VersionNumber>,
+}
+
+/// The job that deploys a version after this one, once it exists.
+async fn deployment(
+    visitor: &Visitor,
+    id: ApplicationId,
+    after: Option<VersionNumber>,
+) -> Option<JobId> {
+    let after = after?;
+    let filter = JobFilter {
+        application: Some(id),
+        limit: Some(1),
+        ..JobFilter::default()
+    };
+    let job = visitor.get(&jobs::LIST, (), &filter).await.ok()?.pop()?;
+    (job.version_number > after).then_some(job.id)
+}
+
+async fn show(visitor: Visitor, id: ApplicationId, asked: FollowQuery) -> PageResult<Page> {
     let (shown, repository) = tokio::join!(
         ApplicationPage::of(&visitor, id),
         visitor.get(&VIEW, id, &NoQuery {})
     );
     let shown = shown?;
-    let page = shown.page("/repository");
+    let job = deployment(&visitor, id, asked.after).await;
+    let page = shown.page("/repository").live(
+        "next",
+        html! { @if let Some(job) = job { p { a .button .main href={ "/jobs/" (job) } data-go { "View deployment" } } } },
+    );
     match repository {
         Ok(repository) => Ok(page.live("repository", connected(&shown, &repository))),
         // The application exists; otherwise, loading it would have failed.
@@ -57,6 +90,10 @@ fn connected(shown: &ApplicationPage, repository: &RepositoryView) -> Markup {
         div .actions {
             form method="post" action=(shown.path("/repository/fetch")) { button .main { "Deploy latest commit" } }
             a .button href={ "/new?" (again(shown, repository)) } { "Edit" }
+            form method="post" action=(shown.path("/repository/secret")) {
+                (ask("Create a new webhook secret? A webhook with the old secret stops working."))
+                button { "New webhook secret" }
+            }
             form method="post" action=(shown.path("/repository/disconnect")) {
                 (ask("Disconnect the repository? The application keeps running, but new commits are not deployed."))
                 button { "Disconnect" }
@@ -76,7 +113,7 @@ fn connected(shown: &ApplicationPage, repository: &RepositoryView) -> Markup {
                     }
                     td {
                         @match (&fetch.failure, fetch.fetched.version) {
-                            (Some(failure), _) => { (state(Tone::Bad, "failed")) small { (sentence(failure)) } }
+                            (Some(failure), _) => { (state(Tone::Bad, "failed")) div .value { (folded(&reason(failure))) } }
                             (None, Some(version)) => (state(Tone::Good, &format!("version {version}"))),
                             (None, None) => (state(Tone::Good, "done")),
                         }
@@ -95,13 +132,44 @@ fn again(shown: &ApplicationPage, repository: &RepositoryView) -> String {
         ("workspace", shown.view.workspace.as_str()),
         ("url", repository.url.as_str()),
         ("branch", repository.branch.as_deref().unwrap_or_default()),
+        ("previews", if repository.has_previews { "yes" } else { "" }),
     ];
     serde_urlencoded::to_string(query).unwrap_or_default()
 }
 
 async fn fetch(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
+    let after = newest(&visitor.get(&APPLICATION, id, &NoQuery {}).await?);
     visitor.change(&FETCH, id, &()).await?;
-    go(format!("/apps/{id}/repository"))
+    follow(id, after)
+}
+
+/// Replaces the secret of the webhook, and shows it once.
+async fn new_secret(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
+    let shown = ApplicationPage::of(&visitor, id).await?;
+    let repository = visitor.get(&VIEW, id, &NoQuery {}).await?;
+    let secret = session::new_secret().map_err(|error| no_randomness(&error))?;
+    let name = ApplicationName::parse(&shown.view.name);
+    let request = ConnectRepository {
+        workspace: shown.view.workspace.clone(),
+        application: name
+            .map_err(|error| wrong("Could not replace the secret.", error.to_string()))?,
+        url: repository.url,
+        branch: repository.branch,
+        has_previews: repository.has_previews,
+        keys: None,
+        hook_secret: Some(secret.clone()),
+    };
+    visitor.change(&CONNECT, (), &request).await?;
+    let page = shown.page("/repository").still(html! {
+        h2 { "Deploy every push automatically" }
+        p { "Add a webhook to the repository for pushes" @if request.has_previews { " and pull requests" }
+            ", with the content type " code { "application/json" } ". Copy the secret now: you will not see it again." }
+        dl .facts {
+            dt { "URL" } dd { code data-copy { (repository.hook) } }
+            dt { "Secret" } dd { code data-copy { (secret.reveal()) } }
+        }
+    });
+    Ok(FormResponse::Show(Box::new(page)))
 }
 
 async fn disconnect(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {

@@ -91,7 +91,7 @@ fn card(
     html! {
         section .card {
             div .head {
-                h3 { (service.name) }
+                h2 { (service.name) }
                 span { (service.plugin) }
                 @if let Some(size) = size { span { (bytes(*size)) } }
                 @if !service.is_used { span .state .off { "Not used" } }
@@ -128,12 +128,12 @@ fn card(
                                 " " span .hint { (backup.origin()) ", expires " (time(expires)) }
                             }
                         }
-                        td { (time(backup.at)) } td { (bytes(backup.size)) }
+                        td { (time(backup.at)) } td .wide { (bytes(backup.size)) }
                         td .actions { @if may_change {
                             form method="post" action=(path("restore")) {
-                                (ask(&format!("Replace all data in {} with backup {}?", service.name, backup.number)))
+                                (ask(&format!("Replace all data in {} with backup {}? The application loses everything that it has written since.", service.name, backup.number)))
                                 input type="hidden" name="backup" value=(backup.number);
-                                button .quiet { "Restore" }
+                                button .quiet .danger data-confirm={ "Replace the data in " (service.name) } { "Restore" }
                             }
                         } }
                     }

@@ -54,27 +54,28 @@ async fn show(visitor: Visitor, id: ApplicationId, chosen: EditQuery) -> PageRes
     let is_secret = known.is_some_and(|setting| setting.value.is_none());
     Ok(shown
         .page("/settings")
-        .live("settings", list(&shown, &settings))
         .still(html! {
             h2 #set { "Set a variable" }
-            form .fields method="post" action=(shown.path("/settings")) {
+            form .fields .across method="post" action=(shown.path("/settings")) {
                 label { "Name" input name="name" value=(chosen.name) autocapitalize="characters" autocomplete="off" spellcheck="false" required; }
-                label { "Value" textarea name="value" rows="2" autocomplete="off" spellcheck="false" { (value.unwrap_or_default()) } }
+                label { "Value" textarea name="value" rows="1" autocomplete="off" spellcheck="false" { (value.unwrap_or_default()) } }
                 (types(&shown, &chosen.instance_type))
                 label .check { input type="checkbox" name="secret" value="yes" checked[is_secret]; "Secret (cannot be viewed after saving)" }
                 button .main { "Save" }
                 p .hint { "Saving restarts the application without downtime. You can roll back." }
             }
             details .below {
-                summary { "Set several variables" }
+                summary { "Set several variables with one restart" }
                 form .fields method="post" action=(shown.path("/settings/file")) {
-                    label { "One variable per line, as in a " code { ".env" } " file"
+                    label { span { "One variable per line, as in a " code { ".env" } " file" }
                         textarea name="text" rows="8" placeholder="LOG_LEVEL=debug" autocomplete="off" spellcheck="false" required {} }
                     label .check { input type="checkbox" name="secret" value="yes" checked; "Secrets (cannot be viewed after saving)" }
                     button .main { "Save all" }
                 }
             }
-        }))
+            h2 { "Variables" }
+        })
+        .live("settings", list(&shown, &settings)))
 }
 
 fn types(shown: &ApplicationPage, chosen: &str) -> Markup {

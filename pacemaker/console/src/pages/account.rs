@@ -1,0 +1,190 @@
+//! The visitor's own account: roles, session, password and tokens.
+
+use std::sync::Arc;
+
+use axum::Router;
+use common::api::applications::LIST as APPLICATIONS;
+use common::api::sessions::{LogInProof, PASSWORD_MIN_CHARACTERS};
+use common::api::tokens::{CREATE, CreateToken, LIST, REVOKE, TokenView};
+use common::api::{ApplicationFilter, NoQuery, workspaces};
+use common::digest::Digest;
+use common::id::TokenId;
+use common::person::PersonNameError;
+use common::rights::UserRole;
+use common::secret::Secret;
+use common::time::Span;
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use super::entry::{new_session, no_randomness};
+use super::people::{places, role_in_words, scope, wrong};
+use crate::api_calls::{PageResult, Visitor};
+use crate::labels::time;
+use crate::page::{FormResponse, Page, Section, ask, form, go, page};
+use crate::{Console, session};
+
+/// The start of a token, as in `pm token create`, by which scanners recognize one that has leaked.
+const TOKEN_PREFIX: &str = "pm_";
+
+pub(super) fn routes() -> Router<Arc<Console>> {
+    Router::new()
+        .route("/account", page(show))
+        .route("/account/password", form(change_password))
+        .route("/account/tokens", form(create_token))
+        .route("/account/tokens/{token}/revoke", form(revoke))
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+struct AccountQuery {
+    /// True after the password was changed.
+    #[serde(default)]
+    changed: bool,
+}
+
+async fn show(visitor: Visitor, (): (), asked: AccountQuery) -> PageResult<Page> {
+    let rights = visitor.rights().await?;
+    let who = rights.who();
+    let mut page = Page::new(Section::Outside, "My account").still(html! {
+        div .head { h1 { "My account" } }
+        @if asked.changed { p .note role="status" { "Your password was changed, and your other sessions have ended." } }
+        dl .facts {
+            dt { @if who.is_person { "Name" } @else { "Token" } } dd { (who.name) }
+            dt { "Roles" } dd { @for role in &who.roles { div { (role_in_words(role)) } } @if who.roles.is_empty() { "None" } }
+            @if let Some(expires) = who.expires { dt { "This session ends" } dd { (time(expires)) } }
+        }
+    });
+    if who.is_person {
+        page = page.still(password_form());
+    }
+    // The token of a program cannot create more tokens, unless it is an administrator's.
+    let may_create = who.is_person || rights.everywhere(UserRole::Admin);
+    let highest = who.roles.iter().map(|one| one.role).max();
+    let Some(highest) = highest.filter(|_| may_create) else {
+        return Ok(page);
+    };
+    let filter = ApplicationFilter::default();
+    let (tokens, workspaces, applications) = tokio::join!(
+        visitor.get(&LIST, (), &NoQuery {}),
+        visitor.get(&workspaces::LIST, (), &NoQuery {}),
+        visitor.get(&APPLICATIONS, (), &filter),
+    );
+    let places = places(&rights, &workspaces?, &applications?);
+    Ok(page.still(list(&tokens?)).still(html! {
+        h2 { "Create a token" }
+        form .fields method="post" action="/account/tokens" {
+            label { "Token name" input name="name" placeholder="ci" autocomplete="off" autocapitalize="none" required; }
+            label { "Role" select name="role" {
+                @for role in UserRole::ALL.into_iter().filter(|role| *role <= highest) { option { (role) } }
+            } }
+            label { "Scope" select name="place" { @for (value, name) in &places { option value=(value) { (name) } } } }
+            label { "Expires" select name="days" {
+                option value="30" { "In 30 days" } option value="365" { "In a year" } option value="0" { "Never" }
+            } }
+            button .main { "Create token" }
+        }
+    }))
+}
+
+fn password_form() -> Markup {
+    html! {
+        h2 { "Password" }
+        form .fields method="post" action="/account/password" {
+            label { "Current password" input type="password" name="password" autocomplete="current-password" required; }
+            label { "New password" input type="password" name="new" autocomplete="new-password" minlength=(PASSWORD_MIN_CHARACTERS) required; }
+            label { "Repeat new password" input type="password" name="again" autocomplete="new-password" required; }
+            button { "Change password" }
+            p .hint { "This ends all your other sessions. If you sign in with your company's provider, change your password there." }
+        }
+    }
+}
+
+fn list(tokens: &[TokenView]) -> Markup {
+    html! {
+        h2 { "Tokens" }
+        @if tokens.is_empty() { p .empty { "No tokens yet. Programs use them instead of a password." } }
+        @else {
+            table .rows {
+                thead { tr { th { "Token" } th { "Role" } th .wide { "Last used" } th .wide { "Expires" } th { span .unseen { "Actions" } } } }
+                tbody { @for token in tokens { tr {
+                    th scope="row" { (token.name) @if let Some(owner) = &token.owner { small { "of " (owner) } } }
+                    td {
+                        (token.role)
+                        @if let Some(application) = &token.application { " of " (application) }
+                        @if let Some(workspace) = &token.workspace { " in " (workspace) }
+                    }
+                    td .wide { @match token.last_used { Some(at) => (time(at)), None => "–" } }
+                    td .wide { @match token.expires { Some(at) => (time(at)), None => "Never" } }
+                    td .actions {
+                        form method="post" action={ "/account/tokens/" (token.id) "/revoke" } {
+                            (ask(&format!("Revoke {}? Programs that use it lose access immediately.", token.name)))
+                            button .quiet .danger { "Revoke" }
+                        }
+                    }
+                } } }
+            }
+        }
+    }
+}
+
+#[derive(Deserialize)]
+struct PasswordForm {
+    password: String,
+    new: String,
+    again: String,
+}
+
+async fn change_password(visitor: Visitor, (): (), form: PasswordForm) -> PageResult<FormResponse> {
+    let unchanged = |why: &str| wrong("The password was not changed.", why);
+    let name = visitor.rights().await?.name().parse();
+    let name = name.map_err(|error: PersonNameError| unchanged(&error.to_string()))?;
+    if form.new != form.again {
+        return Err(unchanged("The new passwords do not match."));
+    }
+    let proof = LogInProof::Password {
+        name,
+        password: Secret::new(form.password),
+        new_password: Some(Secret::new(form.new)),
+    };
+    match new_session(&visitor, proof).await {
+        Ok(token) => Ok(FormResponse::SignIn(token, "/account?changed=true")),
+        // The visitor is still signed in.
+        Err(refusal) if refusal.is_unknown() => Err(unchanged("The current password is wrong.")),
+        Err(refusal) => Err(refusal),
+    }
+}
+
+#[derive(Deserialize)]
+struct TokenForm {
+    name: String,
+    role: UserRole,
+    place: String,
+    /// 0 if the token does not expire.
+    days: u16,
+}
+
+async fn create_token(visitor: Visitor, (): (), form: TokenForm) -> PageResult<FormResponse> {
+    let (workspace, application) = scope(&form.place)?;
+    let random = session::new_secret().map_err(|error| no_randomness(&error))?;
+    let token = format!("{TOKEN_PREFIX}{}", random.reveal());
+    let request = CreateToken {
+        name: form.name.trim().to_owned(),
+        hash: Digest::of(token.as_bytes()),
+        role: form.role,
+        workspace,
+        application,
+        ttl: (form.days > 0).then(|| Span::seconds(u64::from(form.days) * 24 * 3600)),
+    };
+    visitor.change(&CREATE, (), &request).await?;
+    let page = Page::new(Section::Outside, "Token").still(html! {
+        h1 { "Token " (request.name) }
+        p { code data-copy { (token) } }
+        p .hint { "Copy it now: you will not see it again. " code { "pm" } " reads it from " code { "PM_TOKEN" } "." }
+        p { a .button href="/account" { "My account" } }
+    });
+    Ok(FormResponse::Show(Box::new(page)))
+}
+
+async fn revoke(visitor: Visitor, id: TokenId, _: NoQuery) -> PageResult<FormResponse> {
+    visitor.change(&REVOKE, id, &()).await?;
+    go("/account")
+}

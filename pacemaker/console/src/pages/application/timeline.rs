@@ -1,0 +1,179 @@
+//! The history of an application in one list: its jobs, other changes from the audit log, crashes and failed crons.
+
+use std::cmp::Reverse;
+
+use common::api::changes::{self, ChangeFilter};
+use common::api::crons::{RUNS, RunFilter};
+use common::api::{ApplicationView, CronRunState, CronRunView, VersionAction, VersionView};
+use common::job::{Job, JobKind, JobState};
+use common::time::Timestamp;
+use maud::{Markup, html};
+
+use super::ApplicationPage;
+use crate::api_calls::Visitor;
+use crate::labels::{Tone, author, has_crashed, time};
+use crate::page::{NOTHING, ask, folded, sentence};
+use crate::pages::jobs::{title, tone_of};
+
+/// The number of events to show, and to read from each source.
+pub(super) const EVENTS_SHOWN: u16 = 20;
+/// The number of cron runs to search for failures. Most runs succeed.
+const RUNS_SEARCHED: u64 = 100;
+
+/// An entry of the timeline.
+struct TimelineEvent {
+    at: Timestamp,
+    tone: Tone,
+    by: Option<String>,
+    /// What happened, and why.
+    text: Markup,
+    action: Markup,
+}
+
+impl TimelineEvent {
+    /// A failure that no user caused.
+    const fn failure(at: Timestamp, text: Markup) -> Self {
+        Self {
+            at,
+            tone: Tone::Bad,
+            by: None,
+            text,
+            action: NOTHING,
+        }
+    }
+}
+
+/// The newest events. `jobs` are those of the application, newest first.
+pub(super) async fn timeline(visitor: &Visitor, shown: &ApplicationPage, jobs: &[Job]) -> Markup {
+    let id = shown.view.id;
+    let changes = ChangeFilter {
+        application: Some(id),
+        limit: Some(EVENTS_SHOWN.into()),
+        before: None,
+    };
+    let runs = RunFilter {
+        limit: Some(RUNS_SEARCHED),
+        ..RunFilter::default()
+    };
+    let (changes, runs) = tokio::join!(
+        visitor.get(&changes::LIST, (), &changes),
+        visitor.get(&RUNS, id, &runs),
+    );
+    let is_complete = changes.is_ok() && runs.is_ok();
+    let mut events: Vec<_> = jobs.iter().map(|job| of_job(shown, job)).collect();
+    // A command that starts a job has the same time as that job, which says more.
+    let changes = changes.into_iter().flatten();
+    let changes = changes.filter(|change| jobs.iter().all(|job| job.created != change.at));
+    events.extend(changes.map(|change| TimelineEvent {
+        at: change.at,
+        tone: Tone::Off,
+        text: folded(&change.text),
+        by: Some(change.by),
+        action: NOTHING,
+    }));
+    events.extend(crashes(&shown.view));
+    events.extend(failed_runs(shown, &runs.unwrap_or_default()));
+    events.sort_by_key(|event| Reverse(event.at));
+    events.truncate(EVENTS_SHOWN.into());
+    html! {
+        @if !events.is_empty() {
+            h2 { "Timeline" }
+            ol .timeline { @for event in &events {
+                li .(event.tone.class()) {
+                    div .what { (event.text) }
+                    (event.action)
+                    small .when { (time(event.at)) @if let Some(by) = &event.by { " by " (author(by)) } }
+                }
+            } }
+        }
+        @if !is_complete { p .hint { "Some events could not be read right now." } }
+    }
+}
+
+fn of_job(shown: &ApplicationPage, job: &Job) -> TimelineEvent {
+    let view = &shown.view;
+    let version = view.versions.iter().find(|one| one.id == job.version);
+    let created = version.filter(|version| version.created == job.created);
+    let (tone, outcome) = tone_of(job.state);
+    let is_switch = matches!(
+        job.kind,
+        JobKind::Deploy | JobKind::Promote | JobKind::Rollback
+    );
+    let reached = version.filter(|_| is_switch && job.state == JobState::Succeeded);
+    let text = html! {
+        a href={ "/jobs/" (job.id) } { (title(job, Some(view))) }
+        @if job.state != JobState::Succeeded { " " span .(tone.class()) { (outcome.to_lowercase()) } }
+        @if let Some(version) = created {
+            @if version.repeats.is_some() { small { "Version " (version.number) } }
+            @else if let Some(revision) = &version.revision { small { (revision) " (" (revision.author) ")" } }
+            @if let Some(why) = &version.retreat { small { "Rolled back because it kept crashing: " (why) } }
+        }
+        @if let Some(failure) = &job.failure { small { (sentence(&failure.message)) } }
+    };
+    TimelineEvent {
+        at: job.created,
+        tone,
+        by: job.by.clone(),
+        text,
+        action: reached.map_or(NOTHING, |version| roll_back(shown, version)),
+    }
+}
+
+/// The button that returns to a version, if that version has worked.
+fn roll_back(shown: &ApplicationPage, version: &VersionView) -> Markup {
+    let has_worked = !version.is_untried && version.retreat.is_none();
+    if !shown.may_change() || version.is_current || !has_worked {
+        return NOTHING;
+    }
+    let number = version.number;
+    // A rollback runs no release commands, but can only return to the previous version.
+    let action = if shown.view.previous == Some(number) {
+        "/rollback".to_owned()
+    } else {
+        format!("/versions/{number}/{}", VersionAction::Promote)
+    };
+    html! {
+        form method="post" action=(shown.path(&action)) {
+            (ask(&format!("Roll back to version {number} and its settings?")))
+            button .quiet { "Roll back to here" }
+        }
+    }
+}
+
+/// The last crash of each instance. The cluster forgets it once the instance has run well for a while.
+fn crashes(view: &ApplicationView) -> Vec<TimelineEvent> {
+    let tried = view.versions.iter().filter(|version| !version.is_untried);
+    let types = tried.flat_map(|version| &version.instance_types);
+    let crashes = types.flat_map(|one| {
+        let crashed = one.instances.iter().filter(|it| has_crashed(it));
+        crashed.map(|it| {
+            let text = html! {
+                (one.name) "." (it.id) " crashed"
+                @if let Some(failure) = &it.failure { small { (sentence(&failure.message)) } }
+            };
+            TimelineEvent::failure(it.since, text)
+        })
+    });
+    crashes.collect()
+}
+
+/// The newest failure of each cron, so that a frequent cron does not displace all other events.
+fn failed_runs(shown: &ApplicationPage, runs: &[CronRunView]) -> Vec<TimelineEvent> {
+    let has_failed = |run: &&CronRunView| {
+        matches!(
+            run.state,
+            CronRunState::Failed | CronRunState::TimedOut | CronRunState::Lost
+        )
+    };
+    let mut failed: Vec<_> = runs.iter().filter(has_failed).collect();
+    failed.sort_by_key(|run| &run.cron);
+    failed.dedup_by_key(|run| &run.cron);
+    let events = failed.into_iter().map(|run| {
+        let text = html! {
+            a href=(shown.path(&format!("/runs/{}", run.id))) { "Cron " (run.cron) } " " span .bad { "failed" }
+            small { (sentence(&run.outcome)) }
+        };
+        TimelineEvent::failure(run.ended.unwrap_or(run.scheduled), text)
+    });
+    events.collect()
+}

@@ -1,0 +1,187 @@
+//! The boxes at the top of the overview: a failed deployment, and the problems of the current version.
+
+use common::api::repositories::VIEW as REPOSITORY;
+use common::api::why::EXPLAIN;
+use common::api::{ApplicationView, InstanceView, NoQuery, WhyQuery};
+use common::instance::InstanceState;
+use common::job::{Job, JobKind, JobState};
+use maud::{Markup, html};
+
+use super::ApplicationPage;
+use crate::api_calls::Visitor;
+use crate::labels::{Tone, counted, current, has_crashed, standing, time};
+use crate::output::last_lines;
+use crate::page::{NOTHING, ask, folded, sentence};
+use crate::pages::connect::reason;
+use crate::pages::jobs::{failed_deployment, title};
+
+/// All boxes; empty if nothing is wrong. `jobs` are those of the application, newest first.
+pub(super) async fn boxes(visitor: &Visitor, shown: &ApplicationPage, jobs: &[Job]) -> Markup {
+    let (problems, unfetched) = tokio::join!(problems(visitor, shown), unfetched(visitor, shown));
+    html! { (problems) (unfetched) (untried(shown, jobs)) }
+}
+
+/// Why the repository of a new application could not be deployed.
+async fn unfetched(visitor: &Visitor, shown: &ApplicationPage) -> Markup {
+    if !shown.view.versions.is_empty() || !shown.may_change() {
+        return NOTHING;
+    }
+    let repository = visitor.get(&REPOSITORY, shown.view.id, &NoQuery {}).await;
+    let fetches = repository.map_or_else(|_| Vec::new(), |repository| repository.fetches);
+    let failure = fetches.last().and_then(|fetch| fetch.failure.as_ref());
+    html! {
+        @if let Some(failure) = failure {
+            section .trouble {
+                h2 { "Could not deploy the repository" }
+                (folded(&reason(failure)))
+                a .button href=(shown.path("/repository")) { "View repository" }
+            }
+        }
+    }
+}
+
+/// The outcome of the newest version, if it has never been current.
+fn untried(shown: &ApplicationPage, jobs: &[Job]) -> Markup {
+    let view = &shown.view;
+    if let Some((job, failure)) = failed_deployment(view, jobs) {
+        return html! {
+            section .trouble {
+                h2 { (title(job, Some(view))) " failed" }
+                p { (sentence(&failure.message)) }
+                (last_lines(&failure.output_tail))
+                div .actions {
+                    a .button .main href={ "/jobs/" (job.id) } {
+                        @if job.kind == JobKind::Deploy { "View build" } @else { "View output" }
+                    }
+                    @if let Some(current) = view.current {
+                        button type="button" data-dismiss=(job.id) hidden { "Keep version " (current) " running" }
+                    }
+                }
+            }
+        };
+    }
+    let newest = view.versions.first();
+    let Some(version) = newest.filter(|newest| newest.is_untried && view.job.is_none()) else {
+        return NOTHING;
+    };
+    let job = jobs.iter().find(|job| job.version == version.id);
+    html! {
+        p .note {
+            @if job.is_some_and(|job| job.state == JobState::Aborted) {
+                "Deployment of version " (version.number) " was aborted."
+            } @else {
+                "Version " (version.number) " does not receive traffic."
+            }
+            @if let Some(job) = job { " " a href={ "/jobs/" (job.id) } { "View build" } }
+        }
+    }
+}
+
+/// What is wrong with an instance.
+fn fault(instance: &InstanceView) -> Option<String> {
+    if instance.is_overloaded {
+        Some("it is too slow for its load: scale it".to_owned())
+    } else if instance.state == InstanceState::Lost {
+        Some(format!("its node, {}, is down", instance.node))
+    } else if let Some(node) = instance.unreachable_from.first() {
+        Some(format!("the router of node {node} cannot connect to it"))
+    } else {
+        let failure = instance.failure.as_ref().map(|failure| &failure.message);
+        let crashed = has_crashed(instance).then(|| "it has crashed".to_owned());
+        instance.unready.as_ref().or(failure).cloned().or(crashed)
+    }
+}
+
+/// The current problems, most direct cause first.
+fn causes(view: &ApplicationView) -> Vec<Markup> {
+    let types = current(view).map_or(&[][..], |version| &version.instance_types);
+    let instances = types
+        .iter()
+        .flat_map(|one| one.instances.iter().map(move |it| (one, it)));
+    let failed = instances.filter_map(|(one, it)| {
+        let why = fault(it)?;
+        let restarts = usize::try_from(it.restarts).unwrap_or(usize::MAX);
+        Some(html! {
+            (one.name) "." (it.id) ": " (sentence(&why))
+            @if restarts > 0 { " Restarted " (counted(restarts, "time")) "." }
+        })
+    });
+    let unplaced = types.iter().filter_map(|one| {
+        let lacking = usize::try_from(one.quantity)
+            .ok()?
+            .checked_sub(one.instances.len())?;
+        (lacking > 0)
+            .then(|| html! { (one.name) ": no node yet for " (counted(lacking, "instance")) "." })
+    });
+    let crons = view.failing_crons.iter().map(|cron| {
+        let failures = usize::try_from(cron.failures).unwrap_or(usize::MAX);
+        html! { "The cron " code { (cron.cron) } " has failed " (counted(failures, "time")) " in a row: " (sentence(&cron.outcome)) }
+    });
+    let backups = view.failing_backups.iter().map(|backup| {
+        html! {
+            "The last backup of " code { (backup.service) }
+            @match &backup.failure {
+                Some(why) => { " failed " (time(backup.at)) ": " (sentence(why)) },
+                None => { " was made " (time(backup.at)) ", and the next one is overdue." },
+            }
+        }
+    });
+    let missing = view.services.iter().filter_map(|service| {
+        let why = service.missing.as_ref()?;
+        Some(html! { "The data of " code { (service.name) } " is missing: " (sentence(why)) })
+    });
+    let instances = failed.chain(unplaced);
+    missing
+        .chain(instances)
+        .chain(crons)
+        .chain(backups)
+        .collect()
+}
+
+/// The problems of the current version. A rollback is offered only if its processes fail, because it cures nothing
+/// else.
+async fn problems(visitor: &Visitor, shown: &ApplicationPage) -> Markup {
+    let view = &shown.view;
+    let (tone, words) = standing(view);
+    if !matches!(tone, Tone::Bad | Tone::Odd) {
+        return NOTHING;
+    }
+    let query = WhyQuery {
+        application: Some(view.id),
+        ..WhyQuery::default()
+    };
+    let explanation = visitor.get(&EXPLAIN, (), &query).await.ok();
+    let types = current(view)
+        .into_iter()
+        .flat_map(|one| &one.instance_types);
+    let instances = types.flat_map(|one| &one.instances);
+    let crashed: Vec<_> = instances.filter(|one| has_crashed(one)).collect();
+    let failure = crashed.iter().find_map(|one| one.failure.as_ref());
+    let mut versions = view.versions.iter();
+    let previous = versions.find(|one| Some(one.number) == view.previous && one.retreat.is_none());
+    let way_back = previous.filter(|_| shown.may_change() && !crashed.is_empty());
+    html! {
+        section .trouble {
+            h2 { (view.name) ": " (words) }
+            ul { @for cause in causes(view) { li { (cause) } } }
+            @if let Some(failure) = failure { (last_lines(&failure.output_tail)) }
+            div .actions {
+                a .button href=(shown.path("/logs")) { "View logs" }
+                @if !view.failing_crons.is_empty() { a .button href=(shown.path("/crons")) { "View crons" } }
+                @if !view.failing_backups.is_empty() { a .button href=(shown.path("/services")) { "View services" } }
+                @if let Some(previous) = way_back {
+                    form method="post" action=(shown.path("/rollback")) {
+                        (ask(&format!("Roll back to version {} and its settings?", previous.number)))
+                        button .main { "Roll back to version " (previous.number) }
+                    }
+                }
+            }
+            @if let Some(explanation) = explanation {
+                details .below {
+                    summary { "The output of " code { "pm why" } }
+                    ul { @for line in &explanation.lines { li { (sentence(line)) } } }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! The backups of all services, and what takes the space on the disks of nodes.
+
+use std::sync::Arc;
+
+use axum::Router;
+use common::api::applications::{LIST, ServiceView};
+use common::api::disks::{CROWDED_PERCENT, NodeDisk, USAGE};
+use common::api::{ApplicationFilter, ApplicationView, NoQuery};
+use common::rights::UserRole;
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use crate::Console;
+use crate::api_calls::{PageResult, Visitor};
+use crate::labels::{Tone, bytes, state, time};
+use crate::page::{Page, Section, page, sentence};
+
+pub(super) fn routes() -> Router<Arc<Console>> {
+    Router::new().route("/storage", page(show))
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+struct StorageQuery {
+    /// Measuring reads every directory on every node, so it happens only on request, and the page has no live parts.
+    #[serde(default)]
+    measure: bool,
+}
+
+async fn show(visitor: Visitor, (): (), asked: StorageQuery) -> PageResult<Page> {
+    let filter = ApplicationFilter::default();
+    let (views, rights) = tokio::join!(visitor.get(&LIST, (), &filter), visitor.rights());
+    let page = Page::new(Section::Storage, "Storage").still(html! {
+        h1 { "Storage" }
+        h2 { "Backups" }
+        (backups(&views?))
+    });
+    if !rights?.everywhere(UserRole::Viewer) {
+        return Ok(page);
+    }
+    let mut disks = Vec::new();
+    if asked.measure && !visitor.is_watching() {
+        disks = visitor.get(&USAGE, (), &NoQuery {}).await?;
+    }
+    Ok(page.still(html! {
+        h2 { "Disks" }
+        @for node in &disks { (disk(node)) }
+        p { a .button href="?measure=true" { "Measure disks" } " " span .hint { "This can take a while on large disks." } }
+    }))
+}
+
+fn backups(views: &[ApplicationView]) -> Markup {
+    let mut rows = Vec::new();
+    for view in views {
+        let own = view.services.iter().filter(|service| service.of.is_none());
+        rows.extend(own.map(|service| (backup_state(view, service), view, service)));
+    }
+    rows.sort_by_key(|((tone, _), view, _)| (*tone, &view.name));
+    html! {
+        @if rows.is_empty() { p .empty { "No application has a database or directory yet." } }
+        @else {
+            table .rows {
+                thead { tr { th { "Service" } th { "State" } th { "Last backup" } th .wide { "Schedule" } th .wide { "Last test restore" } } }
+                tbody { @for ((tone, words), view, service) in rows { tr {
+                    th scope="row" {
+                        a href={ "/apps/" (view.id) "/services" } { (service.name) " of " (view.name) }
+                        small { (view.workspace) }
+                    }
+                    td { (state(tone, words)) }
+                    td { @if let Some(last) = service.backups.first() { (time(last.at)) small { (bytes(last.size)) } } @else { "–" } }
+                    td .wide { @if let Some(plan) = service.plan { "Every " (plan.hours) " h, last " (plan.keep) " kept" } @else { "Off" } }
+                    td .wide { @if let Some(test) = service.tests.first() { (time(test.at)) } @else { "–" } }
+                } } }
+            }
+        }
+    }
+}
+
+fn backup_state(view: &ApplicationView, service: &ServiceView) -> (Tone, &'static str) {
+    let mut failing = view.failing_backups.iter();
+    match failing.find(|one| one.service == service.name) {
+        _ if service.missing.is_some() => (Tone::Bad, "Data missing"),
+        Some(failing) if failing.failure.is_some() => (Tone::Bad, "Failed"),
+        Some(_) => (Tone::Bad, "Overdue"),
+        None if service.tests.iter().any(|test| test.failure.is_some()) => {
+            (Tone::Bad, "Test failed")
+        }
+        None if service.backups.is_empty() => (Tone::Odd, "No backup"),
+        None => (Tone::Good, "Backed up"),
+    }
+}
+
+fn disk(node: &NodeDisk) -> Markup {
+    let percent = node.fill.percent();
+    let tone = if percent > CROWDED_PERCENT {
+        Tone::Odd
+    } else {
+        Tone::Good
+    };
+    html! {
+        section .card {
+            div .head {
+                h3 { a href={ "/machines/" (node.node) } { (node.name) } }
+                @if node.failure.is_none() {
+                    (state(tone, &format!("{percent}% full")))
+                    span { (bytes(node.fill.free)) " free; Paasmaker itself uses " (bytes(node.platform)) }
+                }
+            }
+            @if let Some(why) = &node.failure { p .trouble { "Could not measure the disk: " (sentence(why)) } }
+            @if !node.applications.is_empty() {
+                table .rows {
+                    thead { tr {
+                        th { "Application" } th { "Total" }
+                        @for name in ["Data", "Backups", "Versions", "Logs", "Build cache"] { th .wide { (name) } }
+                    } }
+                    tbody { @for one in &node.applications { tr {
+                        th scope="row" { (one.name) " " span .hint { (one.workspace) } }
+                        td { (bytes(one.total())) }
+                        @for size in [one.data, one.backups, one.versions, one.logs, one.cache] { td .wide { (bytes(size)) } }
+                    } } }
+                }
+            }
+        }
+    }
+}
