@@ -85,6 +85,7 @@ pub(crate) async fn leader_address(admin: &mut Admin) -> Result<()> {
     admin.cluster.network.readdress(FIRST, FIRST + MOVED_BY)?;
     admin.configure_balancer();
     hands_over(admin, FIRST).await?;
+    admin.cluster.correct_advertise(FIRST)?;
     admin.restart_agent(FIRST).await?;
     admin.all_is_well().await
 }

@@ -122,6 +122,14 @@ impl NamespaceCluster {
         self.machine_mut(machine)?.install(&pm_program()?)
     }
 
+    /// Sets `advertise` to the machine's present address, for the next start of its agent.
+    ///
+    /// # Errors
+    /// If there is no such machine.
+    pub fn correct_advertise(&mut self, machine: u8) -> Result<()> {
+        self.machine_mut(machine).map(Machine::tell_address)
+    }
+
     /// Sets up a new machine with `pm` and its service, but does not start the agent.
     ///
     /// # Errors

@@ -139,6 +139,11 @@ impl Machine {
         self.is_told_address = false;
     }
 
+    /// Starts the agent with `--advertise` from now on.
+    pub(super) fn tell_address(&mut self) {
+        self.is_told_address = true;
+    }
+
     /// Starts the agent.
     pub(super) fn start(
         &mut self,
