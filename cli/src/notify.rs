@@ -62,7 +62,7 @@ pub(crate) struct AddArguments {
 /// Arguments of `pm notify mail-server`.
 #[derive(Debug, Args)]
 pub(crate) struct MailServerArguments {
-    /// smtp://HOST[:PORT] for STARTTLS, or smtps://HOST[:PORT].
+    /// `smtp://HOST[:PORT]` for STARTTLS, or `smtps://HOST[:PORT]`.
     #[arg(value_name = "SERVER")]
     server: String,
     /// The sender's address.

@@ -8,7 +8,7 @@ use common::id::{ApplicationId, InstanceId, VersionId};
 use crate::directories::{Directories, WorkDirectory};
 pub use crate::sandbox::size as directory_size;
 
-/// How full the disk of a directory is; empty if the system does not say.
+/// The usage of a directory's disk; empty if the system does not say.
 #[must_use]
 pub fn disk_fill(directory: &Path) -> DiskFill {
     let both = host::used_bytes(directory).zip(host::free_bytes(directory));

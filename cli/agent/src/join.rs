@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const INTERVAL: Duration = Duration::from_millis(500);
 const DOING: &str = "join the cluster";
 
-/// What a machine without `roles` asks for if its token does not grant all three. A token does not show its roles, and
+/// The roles to try if `roles` is not set and the token does not grant all three. A token does not show its roles, and
 /// a refusal does not use it up. Larger sets come first, so the first one that is accepted is exactly the token's.
 const FEWER_ROLES: [&[Role]; 6] = [
     &[Role::Heart, Role::Router],

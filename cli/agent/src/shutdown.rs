@@ -21,13 +21,13 @@ use crate::applications;
 use crate::error::Error;
 use crate::node::RunningNode;
 
-/// How long systemd may take to respond. It is busy during a shutdown, but normally needs milliseconds.
+/// The timeout for calls to systemd. It is busy during a shutdown, but normally needs milliseconds.
 const SYSTEMD_LIMIT: Duration = Duration::from_secs(10);
 /// The longest drain: enough for most applications to start elsewhere and to finish their requests here.
 const DRAIN_LIMIT: Duration = Duration::from_secs(120);
-/// How long the pacemakers may be silent during the drain: enough for an election.
+/// The timeout for the pacemakers during the drain: enough for an election.
 const SILENCE_LIMIT: Duration = Duration::from_secs(5);
-/// How long a drained router keeps serving at least. `packaging/haproxy.cfg` needs two seconds to notice the drain.
+/// The minimum time that a drained router serves. `packaging/haproxy.cfg` needs two seconds to notice the drain.
 const BALANCER_WAIT: Duration = Duration::from_secs(4);
 /// The time between two requests for the progress of the drain.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

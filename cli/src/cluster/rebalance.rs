@@ -15,7 +15,7 @@ use crate::output::table;
 /// The time between two looks at a move in progress.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long to wait for one move: longer than the usual `start_timeout`.
+/// The timeout for one move: longer than the usual `start_timeout`.
 const MOVE_PATIENCE: Duration = Duration::from_secs(10 * 60);
 
 /// Arguments of `pm cluster rebalance`.

@@ -44,7 +44,7 @@ pub struct DiskFill {
 }
 
 impl DiskFill {
-    /// How full the disk is, in percent.
+    /// The used share of the disk, in percent.
     #[must_use]
     pub fn percent(self) -> u64 {
         let size = self.used.saturating_add(self.free);
@@ -65,14 +65,14 @@ impl DiskFill {
 pub struct DiskCheck {
     /// True if it took longer than [`SLOW_WRITE`].
     pub is_slow: bool,
-    /// How full the disk is.
+    /// The usage of the disk.
     pub fill: DiskFill,
 }
 
 /// The content of a node's data directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DiskMeasurement {
-    /// How full the disk is.
+    /// The usage of the disk.
     pub fill: DiskFill,
     /// The bytes of the whole directory.
     pub total: u64,
@@ -110,7 +110,7 @@ pub struct NodeDisk {
     /// Why it could not be measured. The figures are zero then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
-    /// How full the disk is, including other programs' files.
+    /// The usage of the disk, including other programs' files.
     pub fill: DiskFill,
     /// The applications, the largest first.
     pub applications: Vec<ApplicationDisk>,

@@ -66,9 +66,9 @@ pub struct InstanceMove {
 /// The consequences of losing a node. The texts are sentences.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeLoss {
-    /// What would stop until a person acts.
+    /// Everything that would stop until a person acts.
     pub stops: Vec<String>,
-    /// What would be down for some seconds, or continue with fewer instances.
+    /// Everything that would be down for some seconds, or continue with fewer instances.
     pub suffers: Vec<String>,
     /// The data that has no second copy.
     pub only_copies: Vec<String>,

@@ -151,7 +151,7 @@ pub struct ShutdownNotice {
     pub node: NodeId,
 }
 
-/// How far the drain before a shutdown has got.
+/// The progress of the drain before a shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ShutdownProgress {
     /// False if the node is not drained, because no other machine could take over.

@@ -79,7 +79,7 @@ pub enum ChannelKind {
     Webhook,
 }
 
-/// What a channel is told about.
+/// The scope of a channel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ChannelScope {

@@ -110,7 +110,7 @@ pub(crate) struct MemberStatus {
     /// The term in which it leads a majority, if it does.
     #[serde(default)]
     pub(crate) leads_in: Option<u64>,
-    /// How full the disk with its packages is.
+    /// The usage of the disk with its packages.
     #[serde(default)]
     pub(crate) packages_disk: DiskFill,
     /// By how many milliseconds the clock of the requesting pacemaker is ahead of this one's; not sent.

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 /// The timeout for the pacemakers; Prometheus waits for ten seconds.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// What a scrape may see.
+/// The metrics that a scrape may see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MetricsAccess {
     /// Series for each application.
