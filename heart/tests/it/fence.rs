@@ -192,7 +192,8 @@ async fn an_exclusive_instance_of_a_machine_that_was_paused_is_killed_at_once_wh
     pause.tick().await;
     let log = node.instance_directory(1).join("log");
     let before = heart::shim::log::length(&log).unwrap();
-    for pid in [shim, running.pid.unwrap()] {
+    // The shim comes last, because it kills the application at once.
+    for pid in [running.pid.unwrap(), shim] {
         signal(pid, Signal::CONT);
     }
     ends(&running).await;

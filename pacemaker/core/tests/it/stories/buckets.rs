@@ -228,12 +228,16 @@ fn backup_that_failed_or_is_overdue_is_a_problem_until_one_is_made() {
         "hello: The last backup of `uploads` failed less than a minute ago: the disk is full.";
     assert_eq!(problems(&world), [format!("{failed} {help}")]);
     back_up(&mut world, "first");
-    assert_eq!(problems(&world), [""; 0]);
+    let unproven = problems(&world);
+    assert!(
+        matches!(&unproven[..], [one] if one.contains("no proven backup yet")),
+        "{unproven:?}"
+    );
 
     // Whoever restores is told himself.
     world.apply(&order(BackupTask::Restore(None))).unwrap();
     note(&mut world, Err("the disk is full".to_owned()));
-    assert_eq!(problems(&world), [""; 0]);
+    assert_eq!(problems(&world), unproven);
     world.now = world.now.after(Span::seconds(49 * 3_600));
     let overdue =
         "hello: The last backup of `uploads` was made 2 days ago, and the next one is overdue.";

@@ -242,10 +242,11 @@ impl World {
         Some(instance.node)
     }
 
-    /// What a router says of its ways while any router lacks one, as if all were asked.
+    /// The backends that a router can reach. All are asked while any router misses one, or an instance is moving.
     fn reached(&self, router: &Router) -> BTreeMap<InstanceId, bool> {
         let is_whole = |router: &Router| router.unreached.is_empty();
-        if is_whole(router) && self.routers.values().all(is_whole) {
+        let is_moving = self.state.instances().values().any(|one| one.is_moving);
+        if is_whole(router) && self.routers.values().all(is_whole) && !is_moving {
             return BTreeMap::new();
         }
         let backends = router
