@@ -110,7 +110,7 @@ impl Leader {
             .map_err(|_| ReportError::Gone)
     }
 
-    /// How long ago each node last sent a report to this follower.
+    /// The time since each node last sent a report to this follower.
     pub(crate) fn heard(&self) -> BTreeMap<NodeId, Span> {
         self.received.ages()
     }

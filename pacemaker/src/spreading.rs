@@ -21,7 +21,7 @@ const SETTLED_TTLS: u32 = 10;
 const RETRY_PAUSE: Duration = Duration::from_secs(10 * 60);
 /// The time between two looks at a move in progress.
 const MOVE_PAUSE: Duration = Duration::from_millis(500);
-/// How long to wait for a move before the next type gets its turn: longer than the usual `start_timeout`.
+/// The timeout for a move, before the next type gets its turn: longer than the usual `start_timeout`.
 const MOVE_PATIENCE: Duration = Duration::from_secs(10 * 60);
 
 /// Spreads crowded types, one instance at a time.

@@ -101,7 +101,7 @@ pub struct NewChannel {
     pub kind: ChannelKind,
     /// The email address, or the webhook's URL, which is never shown again.
     pub address: Secret,
-    /// What it is told about.
+    /// Its scope.
     pub scope: ChannelScope,
 }
 
@@ -120,7 +120,7 @@ pub struct ChannelView {
     pub workspace: Option<WorkspaceStub>,
     /// The application that it is limited to.
     pub application: Option<ApplicationName>,
-    /// Who added it.
+    /// The user who added it.
     pub by: Option<String>,
     /// Messages that have not been delivered yet.
     pub waiting: u64,
@@ -153,7 +153,7 @@ pub struct Notification {
     pub cause: String,
     /// True if the problem is over.
     pub is_over: bool,
-    /// What has happened, in one line.
+    /// A summary in one line.
     pub title: String,
     /// The reason, and the command that helps.
     pub text: String,

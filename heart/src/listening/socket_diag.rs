@@ -69,7 +69,7 @@ pub(crate) fn ports_with_full_queues() -> io::Result<Vec<u16>> {
     })
 }
 
-/// What `read` finds in the kernel's description of each socket.
+/// The result of `read` for the kernel's description of each socket.
 fn list<T>(port: u16, read: Reader<T>) -> io::Result<Vec<T>> {
     let socket = socket_with(
         AddressFamily::NETLINK,

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::listening::ports_with_full_queues;
 
-/// How long an instance counts as overloaded after its queue was last full. A queue has room for a moment after each
+/// An instance stays overloaded this long after its queue was last full. A queue has room for a moment after each
 /// accepted connection, and routers take up to four seconds to notice that connecting works again.
 const REMEMBERED_FOR: Duration = Duration::from_secs(10);
 

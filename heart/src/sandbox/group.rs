@@ -23,7 +23,7 @@ use crate::control_groups::{ACCOUNTING, CONTROLLERS, field, number, used_memory}
 
 /// The period over which a share of the processors is measured, in microseconds.
 const PERIOD: u64 = 100_000;
-/// How far below its memory limit a group may be when the kernel refuses it more: one huge page.
+/// The largest distance of a group from its memory limit when the kernel refuses it more: one huge page.
 const ALLOCATION_MAX: u64 = 2 << 20;
 /// How long a new group may be empty before its first process starts.
 const BEGINS_WITHIN: Duration = Duration::from_secs(60);

@@ -15,7 +15,7 @@ const ORDINARY_WEIGHT: u64 = 100;
 /// The same in version 1.
 const ORDINARY_SHARES: u64 = 1024;
 
-/// How urgently a run needs the processor.
+/// The CPU priority of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Priority {
     /// Instances and managed servers: requests wait for them.

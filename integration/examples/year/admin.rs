@@ -27,7 +27,7 @@ pub(crate) const APPLICATION: &str = "web";
 /// Its instances: more than machines, so that each has some.
 pub(crate) const INSTANCES: usize = 6;
 
-/// How long a fault lasts after it was reported, until the administrator has fixed it.
+/// The duration of a fault after it was reported, until the administrator has fixed it.
 pub(crate) const FAULT: Duration = Duration::from_secs(10);
 
 /// A cluster with an application, its users, and somebody who changes something all the time.

@@ -74,7 +74,7 @@ impl Receivers {
         self.directory.path().join("closed")
     }
 
-    /// What has arrived at a path or an email address.
+    /// The messages that have arrived at a path or an email address.
     pub(crate) fn at(&self, to: &str) -> Vec<Received> {
         let text =
             std::fs::read_to_string(self.directory.path().join("received")).unwrap_or_default();

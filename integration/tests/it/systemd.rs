@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, ensure};
 use integration::{PmOutput, pm_program};
 use tokio::process::Command;
 
-/// How long one command may take, such as a download or a boot on a busy machine.
+/// The timeout for one command, such as a download or a boot on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(600);
 
 async fn run(command: &mut Command) -> Result<String> {

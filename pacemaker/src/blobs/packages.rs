@@ -36,7 +36,7 @@ use crate::replica::Replica;
 
 /// The time between two searches for unused packages. Deleting one takes three of them.
 pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
-/// How long a package that was used stays after its last user has gone. A
+/// A package that was used stays this long after its last user has gone. A
 /// deployment that has just looked it up arrives within this time.
 const USED_GRACE: Duration = Duration::from_secs(9);
 /// Packages that one log entry removes.

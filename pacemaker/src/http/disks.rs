@@ -1,4 +1,4 @@
-//! What takes disk space: every node measures its data directory, and the state says whose the parts are.
+//! Disk usage: every node measures its data directory, and the state says whose the parts are.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::ApiResult;
 
-/// How long all nodes together may take: less than a request may take.
+/// The timeout for all nodes together: less than that of a request.
 const PATIENCE: Duration = Duration::from_secs(8);
 /// Nodes that are asked at once.
 const ASKED_AT_ONCE: usize = 64;

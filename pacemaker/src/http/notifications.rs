@@ -23,7 +23,7 @@ use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::notifications::{ADDRESS, MAIL_PASSWORD, check_mail_server, receiver_of};
 
-/// How long a receiver may take for a test message: less than a request to the API.
+/// The timeout for a test message: less than that of a request to the API.
 const TEST_PATIENCE: Duration = Duration::from_secs(8);
 
 pub(crate) fn endpoints() -> Vec<Route> {

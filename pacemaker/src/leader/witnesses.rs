@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use crate::peer::{PeerResponse, Request};
 use crate::raft::Proposer;
 
-/// How long a follower may take to answer.
+/// The timeout for a follower's response.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// When each node last sent a report to this pacemaker while it followed.
@@ -27,7 +27,7 @@ impl ReceivedReports {
         all.insert(node, Instant::now());
     }
 
-    /// How long ago that was.
+    /// The time since then.
     pub(super) fn ages(&self) -> BTreeMap<NodeId, Span> {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let age = |at: &Instant| Span(u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX));

@@ -21,7 +21,7 @@ use crate::peer::{Group, MemberStatus};
 const UNREACHED_AFTER: Duration = Duration::from_secs(2);
 /// The time between two questions to the followers, and how long they may take to answer.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a former leader gives the others the first chance in elections: enough to find and fix the cause.
+/// A former leader lets the others stand first in elections for this long: enough to find and fix the cause.
 const STANDS_LAST_FOR: Duration = Duration::from_secs(30 * 60);
 
 /// For each member that has answered, those that it cannot reach.

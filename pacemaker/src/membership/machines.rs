@@ -29,13 +29,13 @@ use crate::peer::is_expiry;
 pub(super) const PINGS: usize = 30;
 /// A lost handshake is repeated only after a second, and the other side of the world answers within this time.
 const PING_PATIENCE: Duration = Duration::from_millis(700);
-/// How long a node may take in addition to its slowest write.
+/// The time that a node may take in addition to its slowest write.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(1);
 /// The most machines in one check. In a larger cluster, those that are down come first, then the oldest.
 const MACHINES_MAX: usize = 64;
 /// Machines that are checked at once, each with [`PINGS`] sockets.
 const AT_ONCE: usize = 16;
-/// How long results are reused, because each open page of the console asks again and again …
+/// Results are reused this long, because each open page of the console asks again and again …
 const KEPT: Duration = Duration::from_secs(2);
 /// … and how long if they show a fault, because a person may be fixing it.
 const FAULTS_KEPT: Duration = Duration::from_millis(300);

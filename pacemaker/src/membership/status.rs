@@ -118,7 +118,7 @@ impl Members {
         Some(status)
     }
 
-    /// What is wrong with machines.
+    /// The problems of machines.
     fn other_problems(
         &self,
         findings: &Findings<'_>,

@@ -15,7 +15,7 @@ use super::Sender;
 use crate::duties::{AttemptOutcome, Duty};
 use crate::raft::Proposer;
 
-/// How long a receiver may take. One that accepts a message later gets it again.
+/// The timeout for a receiver. One that accepts a message later gets it again.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The pauses between two attempts.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(5 * 60));

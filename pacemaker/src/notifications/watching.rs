@@ -35,7 +35,7 @@ const SETTLED_TTLS: u32 = 5;
 /// The most changes in one entry of the log, which stays far below a megabyte.
 const CHANGES_MAX: usize = 100;
 
-/// Where problems show.
+/// The sources of problems.
 #[derive(Clone, Debug)]
 pub(crate) struct Sources {
     pub(crate) replica: Arc<Replica>,
@@ -50,7 +50,7 @@ pub(crate) struct Watching {
     pub(crate) sources: Sources,
 }
 
-/// What the leader remembers between two looks.
+/// The leader's memory between two looks.
 #[derive(Default)]
 pub(crate) struct Watch {
     /// The alerts of the last check, and when the next one is due.

@@ -190,7 +190,7 @@ impl Link {
         }
     }
 
-    /// How long the peer has not answered.
+    /// The duration of the peer's silence.
     pub(crate) fn silence(&self) -> Duration {
         self.shared.answered.borrow().elapsed()
     }

@@ -26,9 +26,9 @@ const STAGGER: Duration = Duration::from_millis(30);
 const ROUND: Duration = Duration::from_millis(120);
 /// How many attempts to make before leaving the election to Raft's timeouts.
 const ROUNDS: u32 = 3;
-/// How long a pacemaker that stands last waits for the others: time for three of their elections.
+/// A pacemaker that stands last waits this long for the others: time for three of their elections.
 const LAST_CANDIDATE_DELAY: Duration = Duration::from_secs(2);
-/// How long a leader that abdicates keeps sending its last entries, which the successor needs.
+/// For this long, a leader that abdicates keeps sending its last entries, which the successor needs.
 const ABDICATION_DELAY: Duration = Duration::from_millis(200);
 /// How long a leader that stops waits for its successor.
 const HAND_OVER_PATIENCE: Duration = Duration::from_secs(1);

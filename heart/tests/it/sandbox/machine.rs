@@ -1,4 +1,4 @@
-//! How sandboxes share their machine: its processor, its memory, its quotas, and controllers that it lacks.
+//! Sandboxes share their machine: its processor, its memory, its quotas, and controllers that it lacks.
 
 use std::fs;
 use std::path::{Path, PathBuf};

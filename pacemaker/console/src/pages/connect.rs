@@ -21,7 +21,7 @@ use crate::labels::{capitalized, filled};
 use crate::page::{FormResponse, Page, Section, form, go, page, sentence};
 use crate::{Console, session};
 
-/// How long the form waits for a fetch. A wrong address fails sooner; a large repository is followed on its own page.
+/// The form's timeout for a fetch. A wrong address fails sooner; a large repository is followed on its own page.
 const FETCH_PATIENCE: Duration = Duration::from_secs(20);
 
 pub(super) fn routes() -> Router<Arc<Console>> {

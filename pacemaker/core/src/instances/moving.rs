@@ -102,7 +102,7 @@ impl State {
             && instances.all(|(instance, _)| is_met(instance, InstanceGoal::Running))
     }
 
-    /// How far the move of an instance has got.
+    /// The progress of an instance's move.
     #[must_use]
     pub fn move_progress(&self, instance: InstanceId) -> MoveProgress {
         match self

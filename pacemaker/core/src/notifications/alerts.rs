@@ -30,7 +30,7 @@ const CLUSTER: &str = "cluster";
 /// A problem that exists now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alert {
-    /// What it concerns.
+    /// Its scope.
     pub place: Scope,
     /// When it happened, if it is an event and not a condition. It is reported at once then, and a later event with
     /// the same cause is reported again.

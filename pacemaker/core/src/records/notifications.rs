@@ -32,7 +32,7 @@ impl Notifications {
     }
 }
 
-/// Where messages go, and about what.
+/// The receiver and the scope of messages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscription {
     /// The format.
@@ -41,7 +41,7 @@ pub struct Subscription {
     pub address: Sealed,
     /// The part of the address that is not secret.
     pub receiver: String,
-    /// What it is told about.
+    /// Its scope.
     pub scope: Scope,
     /// The user whose own channel it is. It is told only what this user may see.
     pub user: Option<PersonName>,
@@ -50,15 +50,15 @@ pub struct Subscription {
 /// A subscription, and the state of its messages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Channel {
-    /// Where messages go, and about what.
+    /// The receiver and the scope of messages.
     pub subscription: Subscription,
     /// When it was added.
     pub created: Timestamp,
-    /// Who added it.
+    /// The user who added it.
     pub by: Option<String>,
     /// The messages that wait, oldest first.
     pub outbox: VecDeque<Delivery>,
-    /// How many messages were given up.
+    /// The number of dropped messages.
     pub dropped: u64,
     /// Why the last attempt failed, unless a later one succeeded.
     pub failure: Option<String>,
@@ -78,7 +78,7 @@ pub struct Delivery {
 /// A problem that channels were told about.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incident {
-    /// What it concerns.
+    /// Its scope.
     pub place: Scope,
     /// The title of its last message.
     pub title: String,

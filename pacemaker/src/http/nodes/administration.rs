@@ -1,4 +1,4 @@
-//! What administrators do with nodes: drain, remove and readmit them. A node also drains itself for a shutdown.
+//! Administrators drain, remove and readmit nodes. A node also drains itself for a shutdown.
 
 use std::sync::Arc;
 

@@ -38,7 +38,7 @@ pub(crate) enum OpenError {
     Newer {
         /// Its directory.
         path: PathBuf,
-        /// What this version does not know.
+        /// The part that this version does not know.
         #[source]
         source: io::Error,
     },

@@ -25,7 +25,7 @@ struct TimelineEvent {
     at: Timestamp,
     tone: Tone,
     by: Option<String>,
-    /// What happened, and why.
+    /// The event and its reason.
     text: Markup,
     action: Markup,
 }

@@ -77,7 +77,7 @@ fn untried(shown: &ApplicationPage, jobs: &[Job]) -> Markup {
     }
 }
 
-/// What is wrong with an instance.
+/// The problem of an instance.
 fn fault(instance: &InstanceView) -> Option<String> {
     if instance.is_overloaded {
         Some("it is too slow for its load: scale it".to_owned())

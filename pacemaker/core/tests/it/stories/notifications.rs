@@ -1,4 +1,4 @@
-//! Which channel is told about which problem, and how often.
+//! Each channel is told once about each problem in its scope.
 
 use common::api::notifications::ChannelKind;
 use common::id::ChannelId;

@@ -19,7 +19,7 @@ fn add_nodes(world: &mut World, numbers: &[u64]) {
     world.run_for(2_000);
 }
 
-/// How many instances each node has, in the order of the nodes.
+/// The number of instances on each node, in the order of the nodes.
 fn counts(world: &World) -> Vec<usize> {
     let mut counts: BTreeMap<NodeId, usize> = BTreeMap::new();
     for instance in world.state.instances().values() {
