@@ -255,6 +255,25 @@ impl HttpsSpec {
     }
 }
 
+/// The limits for the logs of an application on one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LogRetention {
+    /// The size of the logs of all its instances together, including those that are gone.
+    pub bytes: u64,
+    /// The age after which lines are removed.
+    pub age: Span,
+}
+
+impl Default for LogRetention {
+    /// Two weeks, so that any day of last week can be found, and room for two lines per second over that time.
+    fn default() -> Self {
+        Self {
+            bytes: 256 << 20,
+            age: Span::seconds(14 * 24 * 60 * 60),
+        }
+    }
+}
+
 /// The resources that an instance may use. The node's own limits apply to missing values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Limits {

@@ -1,6 +1,7 @@
 //! Time as data: pure crates receive the current time, and never read the clock.
 
 use std::fmt;
+use std::time::SystemTime;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -30,10 +31,30 @@ impl Timestamp {
         Self(self.0.saturating_add(span.0))
     }
 
+    /// Subtracts `span` from this time, saturating.
+    #[must_use]
+    pub fn before(self, span: Span) -> Self {
+        Self(self.0.saturating_sub(span.0))
+    }
+
+    /// Reads a time in the form of RFC 3339, as it is displayed.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let time: jiff::Timestamp = text.parse().ok()?;
+        u64::try_from(time.as_millisecond()).ok().map(Self)
+    }
+
     /// The time since `earlier`; zero if it is in the future.
     #[must_use]
     pub fn since(self, earlier: Self) -> Span {
         Span(self.0.saturating_sub(earlier.0))
+    }
+}
+
+impl From<SystemTime> for Timestamp {
+    fn from(time: SystemTime) -> Self {
+        let since = time.duration_since(SystemTime::UNIX_EPOCH);
+        Self(u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX))
     }
 }
 

@@ -139,7 +139,7 @@ fn kept_in(place: &Path) -> io::Result<Vec<KeptLog>> {
             bytes: 0,
             path,
         };
-        for segment in log::segments(&log.path)? {
+        for segment in logs::segments(&log.path)? {
             let metadata = fs::metadata(&segment.path)?;
             log.bytes += metadata.len();
             log.written = metadata.modified()?;

@@ -1,42 +1,23 @@
-//! The output of an instance on disk, in segments that are named by the logical offset of their first byte.
-//!
-//! ```text
-//! output-00000000000000000000.log   bytes 0 … 4194303
-//! output-00000000000004194304.log   bytes 4194304 … , being written
-//! ```
-//! Offsets count from the instance's first output and never restart, neither at rotation nor when the instance
-//! restarts. Readers need no coordination with the writer: a segment only grows, and the next one starts where it
-//! ended. Readers skip what rotation has removed.
+//! Writes the output of an instance to disk. The crate [`logs`] describes the files, and reads them.
 //!
 //! Between two runs, the heart adds its own line (`append_line`), which says how the last one ended. Shims of every
-//! release write the output unchanged, so one reader can read all logs.
+//! protocol version write the output unchanged, so one reader can read all logs.
 
 mod decodings;
 mod masker;
 mod masks;
 mod writer;
 
-use std::fs::{self, File};
-use std::io;
-use std::os::unix::fs::FileExt as _;
-use std::path::{Path, PathBuf};
-
+use common::application::LogRetention;
+pub use logs::{
+    Chunk, Line, Lines, length, line_start, offset_of_last_lines, read, read_lines, read_rest,
+    segment_path,
+};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use masker::Masker;
 pub(crate) use masks::Masks;
 pub(crate) use writer::{Step, Writer, append_line};
-
-const PREFIX: &str = "output-";
-const SUFFIX: &str = ".log";
-
-/// How often to start a read again because rotation removed the segment that it was about to open.
-///
-/// This takes a whole new segment each time, so even two in a row are rare.
-const ROTATION_RETRIES: usize = 8;
-
-/// How much to read at once when searching backwards for line endings.
-const SEARCH_STEP: usize = 64 << 10;
 
 /// How much output of an instance to keep on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,280 +28,35 @@ pub struct LogLimits {
     pub segments: u32,
 }
 
-impl Default for LogLimits {
-    /// 4 × 4 MiB: a few minutes of a chatty application, and small enough for a thousand instances.
-    fn default() -> Self {
+impl From<LogRetention> for LogLimits {
+    /// The limits that hold even without a heart, which enforces the exact ones for the whole application. Each day
+    /// may end a segment early.
+    fn from(retention: LogRetention) -> Self {
+        let full = retention.bytes.div_ceil(logs::SEGMENT_BYTES);
+        let early = retention.age.0.div_ceil(logs::SEGMENT_SPAN.0);
         Self {
-            segment_bytes: 4 << 20,
-            segments: 4,
+            segment_bytes: logs::SEGMENT_BYTES,
+            segments: u32::try_from(full.max(early) + 1).unwrap_or(u32::MAX),
         }
     }
 }
 
-/// A part of the output.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Chunk {
-    /// The output, which may be cut anywhere. Empty if there is nothing newer.
-    pub bytes: Vec<u8>,
-    /// The offset from which to continue.
-    pub next_offset: u64,
-}
-
-/// A file of the log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Segment {
-    /// The logical offset of its first byte.
-    pub(crate) start: u64,
-    /// The path of the file.
-    pub(crate) path: PathBuf,
-}
-
-/// Reads at most `limit` bytes from the logical offset `after`.
-///
-/// If older output than `after` has been removed, this reads from the oldest byte. If `after` is beyond the end, it
-/// reads nothing, and continues at the end. A log that does not exist is empty.
-///
-/// # Errors
-/// If a segment is unreadable.
-pub fn read(log_directory: &Path, after: u64, limit: usize) -> io::Result<Chunk> {
-    for _ in 0..ROTATION_RETRIES {
-        match read_once(log_directory, after, limit) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            result => return result,
-        }
+impl Default for LogLimits {
+    fn default() -> Self {
+        LogRetention::default().into()
     }
-    read_once(log_directory, after, limit)
-}
-
-/// The logical offset at which the last `lines` lines begin; for 0 lines, the end of the log.
-///
-/// An incomplete last line counts as a line. If fewer lines are left, this is the offset of the oldest byte.
-///
-/// # Errors
-/// If a segment is unreadable.
-pub fn offset_of_last_lines(log_directory: &Path, lines: u64) -> io::Result<u64> {
-    for _ in 0..ROTATION_RETRIES {
-        match search_lines(log_directory, lines) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            result => return result,
-        }
-    }
-    search_lines(log_directory, lines)
-}
-
-/// The logical offset of the end: how many bytes the instance has written since its first start.
-///
-/// # Errors
-/// If the directory or its last segment is unreadable.
-pub fn length(log_directory: &Path) -> io::Result<u64> {
-    match segments(log_directory)?.last() {
-        Some(last) => Ok(last.start + fs::metadata(&last.path)?.len()),
-        None => Ok(0),
-    }
-}
-
-/// The offset at which the line with the byte at `offset` begins. A carriage return also begins a line. If the
-/// beginning has been removed, this is the offset of the oldest byte.
-///
-/// # Errors
-/// If a segment is unreadable.
-pub(crate) fn line_start(log_directory: &Path, offset: u64) -> io::Result<u64> {
-    let segments = segments(log_directory)?;
-    let mut buffer = vec![0_u8; SEARCH_STEP];
-    let before = segments.iter().rev().filter(|one| one.start < offset);
-    for segment in before {
-        let file = File::open(&segment.path)?;
-        let mut end = file.metadata()?.len().min(offset - segment.start);
-        while end > 0 {
-            let step = end.min(SEARCH_STEP as u64);
-            let begin = end - step;
-            let piece = &mut buffer[..usize::try_from(step).unwrap_or(SEARCH_STEP)];
-            file.read_exact_at(piece, begin)?;
-            let line_end = |byte: &u8| matches!(*byte, b'\n' | b'\r');
-            if let Some(position) = piece.iter().rposition(line_end) {
-                return Ok(segment.start + begin + position as u64 + 1);
-            }
-            end = begin;
-        }
-    }
-    Ok(segments.first().map_or(0, |oldest| oldest.start))
-}
-
-/// The segments, sorted by offset; none if the directory does not exist.
-pub(crate) fn segments(log_directory: &Path) -> io::Result<Vec<Segment>> {
-    let entries = match fs::read_dir(log_directory) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries?,
-    };
-    let mut found = Vec::new();
-    for entry in entries {
-        let entry = entry?;
-        let start = entry.file_name().to_str().and_then(|name| {
-            name.strip_prefix(PREFIX)?
-                .strip_suffix(SUFFIX)?
-                .parse()
-                .ok()
-        });
-        if let Some(start) = start {
-            found.push(Segment {
-                start,
-                path: entry.path(),
-            });
-        }
-    }
-    found.sort_by_key(|segment| segment.start);
-    Ok(found)
-}
-
-/// The path of the segment that starts at `start`.
-pub(crate) fn segment_path(log_directory: &Path, start: u64) -> PathBuf {
-    log_directory.join(format!("{PREFIX}{start:020}{SUFFIX}"))
-}
-
-fn read_once(log_directory: &Path, after: u64, limit: usize) -> io::Result<Chunk> {
-    let mut chunk = Chunk {
-        bytes: Vec::new(),
-        next_offset: after,
-    };
-    let segments = segments(log_directory)?;
-    for (index, segment) in segments.iter().enumerate() {
-        let ends_before = segments
-            .get(index + 1)
-            .is_some_and(|next| next.start <= after);
-        if ends_before {
-            continue;
-        }
-        let file = File::open(&segment.path)?;
-        let end = segment.start + file.metadata()?.len();
-        let is_last = index + 1 == segments.len();
-        // Rotation has removed older output, or a power cut has left a gap before this segment.
-        chunk.next_offset = chunk.next_offset.max(segment.start);
-        if is_last {
-            chunk.next_offset = chunk.next_offset.min(end);
-        }
-        let wanted = usize::try_from(end.saturating_sub(chunk.next_offset))
-            .unwrap_or(usize::MAX)
-            .min(limit - chunk.bytes.len());
-        let filled = chunk.bytes.len();
-        chunk.bytes.resize(filled + wanted, 0);
-        file.read_exact_at(
-            &mut chunk.bytes[filled..],
-            chunk.next_offset - segment.start,
-        )?;
-        chunk.next_offset += wanted as u64;
-        if chunk.bytes.len() == limit {
-            break;
-        }
-    }
-    if segments.is_empty() {
-        chunk.next_offset = 0;
-    }
-    Ok(chunk)
-}
-
-fn search_lines(log_directory: &Path, lines: u64) -> io::Result<u64> {
-    let segments = segments(log_directory)?;
-    let mut wanted = lines;
-    let mut is_last_byte = true;
-    let mut buffer = vec![0_u8; SEARCH_STEP];
-    for segment in segments.iter().rev() {
-        let file = File::open(&segment.path)?;
-        let mut end = file.metadata()?.len();
-        if lines == 0 {
-            return Ok(segment.start + end);
-        }
-        while end > 0 {
-            let step = end.min(SEARCH_STEP as u64);
-            let begin = end - step;
-            let piece = &mut buffer[..usize::try_from(step).unwrap_or(SEARCH_STEP)];
-            file.read_exact_at(piece, begin)?;
-            for (position, byte) in piece.iter().enumerate().rev() {
-                // A line ending at the very end of the log does not begin another line.
-                let begins_a_line = *byte == b'\n' && !is_last_byte;
-                is_last_byte = false;
-                if begins_a_line {
-                    wanted -= 1;
-                    if wanted == 0 {
-                        return Ok(segment.start + begin + position as u64 + 1);
-                    }
-                }
-            }
-            end = begin;
-        }
-    }
-    Ok(segments.first().map_or(0, |oldest| oldest.start))
 }
 
 #[cfg(test)]
 mod tests {
+    use logs::segments;
+
     use super::*;
-
-    fn log_of(segments: &[(u64, &str)]) -> tempfile::TempDir {
-        let directory = tempfile::tempdir().unwrap();
-        for (start, text) in segments {
-            fs::write(segment_path(directory.path(), *start), text).unwrap();
-        }
-        directory
-    }
-
-    #[test]
-    fn reading_crosses_segments() {
-        let log = log_of(&[(0, "0123"), (4, "4567"), (8, "89")]);
-
-        let all = read(log.path(), 0, 100).unwrap();
-        assert_eq!(all.bytes, b"0123456789");
-        assert_eq!(all.next_offset, 10);
-
-        let part = read(log.path(), 3, 4).unwrap();
-        assert_eq!(part.bytes, b"3456");
-        assert_eq!(part.next_offset, 7);
-    }
-
-    #[test]
-    fn offsets_outside_what_is_kept_are_moved_inside() {
-        let log = log_of(&[(4, "4567"), (8, "89")]);
-
-        assert_eq!(read(log.path(), 0, 3).unwrap().bytes, b"456");
-        assert_eq!(read(log.path(), 0, 3).unwrap().next_offset, 7);
-        assert_eq!(read(log.path(), 99, 3).unwrap().next_offset, 10);
-        assert_eq!(length(log.path()).unwrap(), 10);
-
-        let absent = log.path().join("absent");
-        assert_eq!(read(&absent, 7, 3).unwrap(), Chunk::default());
-        assert_eq!(length(&absent).unwrap(), 0);
-    }
-
-    #[test]
-    fn a_hole_between_segments_is_skipped() {
-        let log = log_of(&[(0, "01"), (4, "4567")]);
-
-        let chunk = read(log.path(), 0, 100).unwrap();
-        assert_eq!(chunk.bytes, b"014567");
-        assert_eq!(chunk.next_offset, 8);
-    }
-
-    #[test]
-    fn last_lines_are_found_across_segments() {
-        let log = log_of(&[(10, "a\nb"), (13, "c\nd"), (16, "\ne\n")]);
-
-        for (lines, offset) in [(0, 19), (1, 17), (2, 15), (3, 12), (4, 10), (9, 10)] {
-            assert_eq!(offset_of_last_lines(log.path(), lines).unwrap(), offset);
-        }
-    }
-
-    #[test]
-    fn the_beginning_of_a_line_is_found_across_segments() {
-        let log = log_of(&[(10, "a\nb"), (13, "cd"), (15, "e\rf")]);
-
-        for (offset, start) in [(10, 10), (11, 10), (12, 12), (16, 12), (18, 17), (99, 17)] {
-            assert_eq!(line_start(log.path(), offset).unwrap(), start, "{offset}");
-        }
-        assert_eq!(line_start(&log.path().join("absent"), 5).unwrap(), 0);
-    }
 
     #[test]
     fn a_line_of_the_platform_begins_a_line() {
-        let log = log_of(&[(0, "a\nbc")]);
+        let log = tempfile::tempdir().unwrap();
+        std::fs::write(segment_path(log.path(), 0), "a\nbc").unwrap();
         let limits = LogLimits {
             segment_bytes: 10,
             segments: 2,
@@ -339,12 +75,5 @@ mod tests {
         let fresh = log.path().join("fresh");
         append_line(&fresh, limits, "first").unwrap();
         assert_eq!(read(&fresh, 0, 100).unwrap().bytes, b"first\n");
-    }
-
-    #[test]
-    fn an_unfinished_last_line_counts() {
-        let log = log_of(&[(0, "a\nbc")]);
-
-        assert_eq!(offset_of_last_lines(log.path(), 1).unwrap(), 2);
     }
 }

@@ -14,9 +14,10 @@ use serde::Deserialize;
 /// Which crate may import which of ours, in its code and in its tests.
 ///
 /// `integration` boots the roles in its own process, and a heart and a router are given a client.
-const EDGES: [(&str, &[&str]); 12] = [
+const EDGES: [(&str, &[&str]); 13] = [
     ("common", &[]),
     ("host", &[]),
+    ("logs", &["common", "host"]),
     ("package", &["common", "host"]),
     ("pacemaker-core", &["common"]),
     ("pacemaker-client", &["common", "host"]),
@@ -26,13 +27,17 @@ const EDGES: [(&str, &[&str]); 12] = [
         &[
             "common",
             "host",
+            "logs",
             "pacemaker-client",
             "pacemaker-console",
             "pacemaker-core",
         ],
     ),
-    ("heart", &["common", "host", "package", "pacemaker-client"]),
-    ("router", &["common", "host", "pacemaker-client"]),
+    (
+        "heart",
+        &["common", "host", "logs", "package", "pacemaker-client"],
+    ),
+    ("router", &["common", "host", "logs", "pacemaker-client"]),
     (
         "agent",
         &[
@@ -58,7 +63,14 @@ const EDGES: [(&str, &[&str]); 12] = [
     ),
     (
         "integration",
-        &["common", "heart", "pacemaker", "pacemaker-client", "router"],
+        &[
+            "common",
+            "heart",
+            "logs",
+            "pacemaker",
+            "pacemaker-client",
+            "router",
+        ],
     ),
 ];
 

@@ -10,15 +10,17 @@ use std::os::fd::BorrowedFd;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::SystemTime;
 
+use common::time::Timestamp;
+use logs::{Segment, TimeWriter, length, read, segments};
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 use rustix::pipe::{SpliceFlags, splice};
 
+use super::LogLimits;
 use super::masker::Masker;
 use super::masks::Masks;
-use super::{LogLimits, length, read, segment_path, segments};
-use crate::shim::record::remove_if_present;
 
 /// The most that one call moves, so that signals and rotation are handled in time.
 const STEP_BYTES: u64 = 1 << 20;
@@ -32,6 +34,7 @@ pub(crate) struct Writer {
     directory: PathBuf,
     limits: LogLimits,
     file: File,
+    times: TimeWriter,
     /// The logical offset of the current segment's first byte.
     start: u64,
     /// The length of the current segment.
@@ -61,15 +64,18 @@ pub(crate) enum Step {
 /// Adds a line to the log of an instance, starting a new one if necessary. The instance must not have a process,
 /// because there must be only one writer at a time.
 pub(crate) fn append_line(directory: &Path, limits: LogLimits, line: &str) -> io::Result<()> {
+    // Old segments are left to the next run, which knows the application's limits.
+    let limits = LogLimits {
+        segments: u32::MAX,
+        ..limits
+    };
     let mut writer = Writer::open(directory, limits)?;
     let last = read(directory, length(directory)?.saturating_sub(1), 1)?;
     let text = match last.bytes.as_slice() {
         [] | [b'\n'] => format!("{line}\n"),
         _ => format!("\n{line}\n"),
     };
-    if writer.written >= limits.segment_bytes.max(1) {
-        writer.rotate()?;
-    }
+    writer.prepare()?;
     writer.file.write_all_at(text.as_bytes(), writer.written)
 }
 
@@ -78,17 +84,13 @@ impl Writer {
     pub(crate) fn open(directory: &Path, limits: LogLimits) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
         let start = segments(directory)?.last().map_or(0, |last| last.start);
-        // Not in append mode, because `splice` refuses such files.
-        let file = OpenOptions::new()
-            .create(true)
-            .truncate(false)
-            .write(true)
-            .open(segment_path(directory, start))?;
+        let (file, times) = open_segment(&Segment::at(directory, start))?;
         let written = file.metadata()?.len();
         let mut writer = Self {
             directory: directory.to_owned(),
             limits,
             file,
+            times,
             start,
             written,
             masking: None,
@@ -111,9 +113,7 @@ impl Writer {
     /// If the disk fails, this returns an error, and the output stays in the pipe.
     pub(crate) fn take_from(&mut self, pipe: BorrowedFd<'_>) -> io::Result<Step> {
         let segment_bytes = self.limits.segment_bytes.max(1);
-        if self.written >= segment_bytes {
-            self.rotate()?;
-        }
+        self.prepare()?;
         if self.masking.is_some() {
             return self.take_masked(pipe);
         }
@@ -178,13 +178,20 @@ impl Writer {
         Ok(())
     }
 
+    /// Records the time of the output that follows, in a new segment if this one is full or old. The time comes first,
+    /// so that no reader sees new output with an old time.
+    fn prepare(&mut self) -> io::Result<()> {
+        let now = Timestamp::from(SystemTime::now());
+        let is_full = self.written >= self.limits.segment_bytes.max(1);
+        if is_full || (self.written > 0 && self.times.is_due(now)) {
+            self.rotate()?;
+        }
+        self.times.record(self.start + self.written, now)
+    }
+
     fn rotate(&mut self) -> io::Result<()> {
         let start = self.start + self.written;
-        self.file = OpenOptions::new()
-            .create(true)
-            .truncate(true)
-            .write(true)
-            .open(segment_path(&self.directory, start))?;
+        (self.file, self.times) = open_segment(&Segment::at(&self.directory, start))?;
         self.start = start;
         self.written = 0;
         self.remove_old()
@@ -195,8 +202,18 @@ impl Writer {
         let all = segments(&self.directory)?;
         let surplus = all.len().saturating_sub(kept);
         for segment in all.iter().take(surplus) {
-            remove_if_present(&segment.path)?;
+            segment.remove()?;
         }
         Ok(())
     }
+}
+
+fn open_segment(segment: &Segment) -> io::Result<(File, TimeWriter)> {
+    // Not in append mode, because `splice` refuses such files.
+    let file = OpenOptions::new()
+        .create(true)
+        .truncate(false)
+        .write(true)
+        .open(&segment.path)?;
+    Ok((file, TimeWriter::open(segment)?))
 }

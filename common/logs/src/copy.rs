@@ -1,0 +1,71 @@
+//! Moves output with its times from one machine to another.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write as _};
+use std::path::Path;
+
+use common::api::logs::{LogOwner, LogTimes};
+
+use crate::filter::Pattern;
+use crate::segments::{Chunk, Segment, length, segments};
+use crate::stored::{StoredLog, write_owner};
+use crate::times::{SEGMENT_BYTES, TimeWriter, times_in};
+
+/// The times at which the lines of a chunk begin. If there are more than `limit` different ones, the chunk is cut.
+///
+/// # Errors
+/// If the times are unreadable.
+pub fn times_of_lines(
+    log_directory: &Path,
+    chunk: &mut Chunk,
+    limit: usize,
+) -> io::Result<LogTimes> {
+    let all = times_in(&segments(log_directory)?, chunk.start()..chunk.next_offset)?;
+    let every_line = Pattern::default();
+    let starts = every_line.lines_in(&chunk.bytes);
+    let starts = starts.map(|line| chunk.start() + line.start as u64);
+    let times = starts.filter_map(|offset| Some((offset, all.at(offset)?)));
+    let mut times: Vec<_> = times.collect();
+    times.dedup_by_key(|(_, time)| *time);
+    if let Some(&(offset, _)) = times.get(limit.max(1)) {
+        chunk.truncate(usize::try_from(offset - chunk.start()).map_err(io::Error::other)?);
+        times.truncate(limit.max(1));
+    }
+    Ok(LogTimes(times))
+}
+
+/// Adds a chunk to the copy of a log below `root`. Ignores a chunk that overlaps what the copy has.
+///
+/// # Errors
+/// If the disk fails. The copy then ends somewhere in the chunk.
+pub fn append_to_copy(
+    root: &Path,
+    owner: &LogOwner,
+    chunk: &Chunk,
+    times: &LogTimes,
+) -> io::Result<()> {
+    let directory = StoredLog::place(root, owner);
+    let end = length(&directory)?;
+    if chunk.start() < end {
+        return Ok(());
+    }
+    fs::create_dir_all(&directory)?;
+    write_owner(&directory, owner)?;
+    let first_time = times.at(chunk.start()).unwrap_or_default();
+    let mut segment = Segment::at(&directory, chunk.start());
+    // If the original has lost output in between, the copy has a gap too.
+    if let Some(last) = segments(&directory)?.pop()
+        && end == chunk.start()
+        && end - last.start < SEGMENT_BYTES
+        && !TimeWriter::open(&last)?.is_due(first_time)
+    {
+        segment = last;
+    }
+    let mut options = OpenOptions::new();
+    let mut file = options.create(true).append(true).open(&segment.path)?;
+    let mut writer = TimeWriter::open(&segment)?;
+    for &(offset, time) in &times.0 {
+        writer.record(offset, time)?;
+    }
+    file.write_all(&chunk.bytes)
+}

@@ -1,0 +1,129 @@
+//! Selects lines: those that contain a text, and the newest ones.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+
+use common::api::logs::LogLine;
+use common::id::InstanceId;
+use common::time::Timestamp;
+use regex::bytes::{Regex, RegexBuilder};
+
+use crate::lines::after_last_line;
+
+/// The most text that [`LastLines`] holds: over 3 KB for each of the most lines that can be asked for.
+const LAST_LINES_MAX_BYTES: usize = 32 << 20;
+
+/// Text that lines must contain, in any letter case. The default matches every line.
+#[derive(Clone, Debug, Default)]
+pub struct Pattern(Option<Regex>);
+
+impl Pattern {
+    /// No character of the text has a special meaning.
+    ///
+    /// # Errors
+    /// If the text is far too long.
+    pub fn new(text: Option<&str>) -> io::Result<Self> {
+        let build = |text| {
+            let mut builder = RegexBuilder::new(&regex::escape(text));
+            builder.case_insensitive(true).build()
+        };
+        let regex = text.map(build).transpose();
+        regex.map(Self).map_err(io::Error::other)
+    }
+
+    /// True if a line contains the text.
+    #[must_use]
+    pub fn matches(&self, line: &[u8]) -> bool {
+        self.0.as_ref().is_none_or(|regex| regex.is_match(line))
+    }
+
+    /// The positions of the matching lines, without their `\n`. Searching all bytes at once is many times faster than
+    /// splitting them first.
+    pub fn lines_in(&self, bytes: &[u8]) -> impl Iterator<Item = Range<usize>> {
+        let mut from = 0;
+        std::iter::from_fn(move || {
+            let rest = bytes.get(from..).filter(|rest| !rest.is_empty())?;
+            let found = match &self.0 {
+                Some(regex) => regex.find(rest)?.start(),
+                None => 0,
+            };
+            let start = from + after_last_line(&rest[..found]).unwrap_or(0);
+            let length = rest[found..].iter().position(|byte| *byte == b'\n');
+            let end = length.map_or(bytes.len(), |length| from + found + length);
+            from = end + 1;
+            Some(start..end)
+        })
+    }
+}
+
+/// Keeps the newest of the lines that it is given.
+#[derive(Debug)]
+pub struct LastLines {
+    /// By position, and then by arrival, because requests may share a position.
+    lines: BTreeMap<(Position, u64), LogLine>,
+    arrivals: u64,
+    bytes: usize,
+    limit: usize,
+}
+
+type Position = (Timestamp, Option<InstanceId>, Option<u64>);
+
+impl LastLines {
+    /// Keeps at most `limit` lines, or fewer if they are very long.
+    #[must_use]
+    pub fn new(limit: u32) -> Self {
+        Self {
+            lines: BTreeMap::new(),
+            arrivals: 0,
+            bytes: 0,
+            limit: limit as usize,
+        }
+    }
+
+    /// Adds a line; false if it is too old to be kept.
+    pub fn push(&mut self, line: LogLine) -> bool {
+        let key = (line.position(), self.arrivals);
+        self.arrivals += 1;
+        self.bytes += line.line.len();
+        self.lines.insert(key, line);
+        while self.lines.len() > self.limit || self.bytes > LAST_LINES_MAX_BYTES {
+            let dropped = self.lines.pop_first();
+            self.bytes -= dropped.map_or(0, |(_, line)| line.line.len());
+            self.limit = self.limit.min(self.lines.len());
+        }
+        self.lines.contains_key(&key)
+    }
+
+    /// True if a line of this time could still be kept.
+    #[must_use]
+    pub fn wants(&self, time: Timestamp) -> bool {
+        let oldest = self.lines.values().next();
+        self.lines.len() < self.limit || oldest.is_some_and(|oldest| oldest.time <= time)
+    }
+
+    /// The lines, oldest first.
+    pub fn into_lines(self) -> impl Iterator<Item = LogLine> {
+        self.lines.into_values()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_is_found_in_any_case_and_has_no_special_characters() {
+        let log = "an ERROR, error\nfine\nÜBEL [a.*]\nlast error";
+        let found = |text| {
+            let pattern = Pattern::new(Some(text)).unwrap();
+            let lines = pattern.lines_in(log.as_bytes());
+            lines.map(|range| &log[range]).collect::<Vec<_>>()
+        };
+
+        assert_eq!(found("Error"), ["an ERROR, error", "last error"]);
+        assert_eq!(found("übel"), ["ÜBEL [a.*]"]);
+        assert_eq!(found("[a.*]"), ["ÜBEL [a.*]"]);
+        assert_eq!(found("f.ne"), [""; 0]);
+    }
+}

@@ -1,0 +1,98 @@
+//! Removes the oldest output of applications whose logs are too large or too old.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use common::time::Timestamp;
+use host::remove_if_present;
+
+use crate::segments::{Segment, segments};
+use crate::stored::StoredLog;
+use crate::times::last_time;
+
+/// The least that a segment counts as, which limits the number of files if instances fail again and again.
+const SEGMENT_MIN_BYTES: u64 = 64 << 10;
+/// All logs together get one part in this many of their disk, whatever applications ask for.
+const DISK_PARTS: u64 = 10;
+
+/// The bytes that all logs on the disk of this directory may take.
+#[must_use]
+pub fn disk_share(directory: &Path) -> u64 {
+    let sizes = host::used_bytes(directory).zip(host::free_bytes(directory));
+    sizes.map_or(u64::MAX, |(used, free)| (used + free) / DISK_PARTS)
+}
+
+/// A segment with its age and size.
+struct WeighedSegment {
+    segment: Segment,
+    time: Timestamp,
+    bytes: u64,
+    /// True if a shim may still write to it.
+    is_open: bool,
+}
+
+/// Applies the limits of each application's newest instance. If the logs still take more than `room`, the largest
+/// ones shrink to the same size. Copies from different nodes are limited separately, like their originals.
+///
+/// # Errors
+/// If a log cannot be read or removed.
+pub fn enforce_retention(logs: &[StoredLog], now: Timestamp, room: u64) -> io::Result<()> {
+    let mut by_application: BTreeMap<_, Vec<&StoredLog>> = BTreeMap::new();
+    for log in logs {
+        let key = (log.owner.application, log.owner.node);
+        by_application.entry(key).or_default().push(log);
+    }
+    let mut applications = Vec::new();
+    for logs in by_application.values() {
+        let newest = logs.iter().max_by_key(|log| log.owner.instance);
+        let retention = newest.map(|log| log.owner.retention).unwrap_or_default();
+        let mut all = Vec::new();
+        for log in logs {
+            match weigh(log) {
+                // The log has just moved or rotated; the next round will see it.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                weighed => all.extend(weighed?),
+            }
+        }
+        all.sort_by_key(|one| Reverse((one.time, one.segment.start)));
+        let bytes: u64 = all.iter().map(|one| one.bytes).sum();
+        applications.push((bytes.min(retention.bytes), retention.age, all));
+    }
+    applications.sort_by_key(|(bytes, _, _)| *bytes);
+    let (mut room, mut waiting) = (room, applications.len() as u64);
+    for (bytes, age, newest_first) in applications {
+        let allowed = bytes.min(room / waiting);
+        (room, waiting) = (room - allowed, waiting - 1);
+        let mut total = 0;
+        for one in newest_first {
+            total += one.bytes;
+            if !one.is_open && (total > allowed || now.since(one.time) > age) {
+                one.segment.remove()?;
+            }
+        }
+    }
+    for log in logs.iter().filter(|log| log.moves_to.is_none()) {
+        if segments(&log.directory)?.is_empty() {
+            remove_if_present(&log.directory)?;
+        }
+    }
+    Ok(())
+}
+
+fn weigh(log: &StoredLog) -> io::Result<Vec<WeighedSegment>> {
+    let all = segments(&log.directory)?;
+    let open = all.last().map(|last| last.start);
+    let weigh = |segment: Segment| {
+        let marks = fs::metadata(segment.times_path()).map_or(0, |file| file.len());
+        Ok(WeighedSegment {
+            time: last_time(&segment)?,
+            bytes: (fs::metadata(&segment.path)?.len() + marks).max(SEGMENT_MIN_BYTES),
+            is_open: log.moves_to.is_some() && open == Some(segment.start),
+            segment,
+        })
+    };
+    all.into_iter().map(weigh).collect()
+}

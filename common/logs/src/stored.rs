@@ -1,0 +1,120 @@
+//! Finds the logs on a disk, and their owners.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use common::api::logs::LogOwner;
+use common::application::LogRetention;
+use common::id::{ApplicationId, InstanceId};
+
+const OWNER: &str = "owner.json";
+
+/// The log of one instance.
+#[derive(Clone, Debug)]
+pub struct StoredLog {
+    /// The instance that it belongs to.
+    pub owner: LogOwner,
+    /// Its directory.
+    pub directory: PathBuf,
+    /// If the instance still exists, the directory to which its log will move.
+    pub moves_to: Option<PathBuf>,
+}
+
+impl StoredLog {
+    /// The directory of an instance's log below `root`: `<root>/<application>/<instance>`.
+    #[must_use]
+    pub fn place(root: &Path, owner: &LogOwner) -> PathBuf {
+        let application = root.join(owner.application.to_string());
+        application.join(owner.instance.to_string())
+    }
+
+    /// The log in the directory of an instance that exists; none if its owner has not been written.
+    #[must_use]
+    pub fn live(directory: PathBuf, root: &Path) -> Option<Self> {
+        let owner = read_owner(&directory)?;
+        Some(Self {
+            moves_to: Some(Self::place(root, &owner)),
+            owner,
+            directory,
+        })
+    }
+
+    /// The log at a [place](Self::place); none if the path is not such a place.
+    #[must_use]
+    pub fn at(directory: PathBuf) -> Option<Self> {
+        let number = |path: &Path| path.file_name()?.to_str()?.parse().ok();
+        let unknown = LogOwner {
+            application: ApplicationId(number(directory.parent()?)?),
+            instance: InstanceId(number(&directory)?),
+            instance_type: None,
+            version: None,
+            retention: LogRetention::default(),
+            node: None,
+        };
+        Some(Self {
+            owner: read_owner(&directory).unwrap_or(unknown),
+            directory,
+            moves_to: None,
+        })
+    }
+
+    /// The logs of one application below `root`.
+    ///
+    /// # Errors
+    /// If a directory is unreadable.
+    pub fn of_application(root: &Path, application: ApplicationId) -> io::Result<Vec<Self>> {
+        let places = list(&root.join(application.to_string()))?;
+        Ok(places.into_iter().filter_map(Self::at).collect())
+    }
+
+    /// The places of all logs below `root`.
+    ///
+    /// # Errors
+    /// If a directory is unreadable.
+    pub fn places(root: &Path) -> io::Result<Vec<PathBuf>> {
+        let mut places = Vec::new();
+        for application in list(root)? {
+            places.extend(list(&application)?);
+        }
+        Ok(places)
+    }
+
+    /// The directory in which the log is at this moment.
+    #[must_use]
+    pub fn present_directory(&self) -> &Path {
+        let moved = self.moves_to.as_ref().filter(|_| !self.directory.is_dir());
+        moved.unwrap_or(&self.directory)
+    }
+}
+
+/// None if the file is missing or damaged. The log is still readable without it.
+fn read_owner(log_directory: &Path) -> Option<LogOwner> {
+    serde_json::from_slice(&fs::read(log_directory.join(OWNER)).ok()?).ok()
+}
+
+/// Records the owner of a log, unless that has been done. Creates the log's directory, but not its parent, so that a
+/// removed instance does not come back.
+///
+/// # Errors
+/// If the disk fails, or the parent does not exist.
+pub fn write_owner(log_directory: &Path, owner: &LogOwner) -> io::Result<()> {
+    if read_owner(log_directory).as_ref() == Some(owner) {
+        return Ok(());
+    }
+    match fs::create_dir(log_directory) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
+        Ok(()) | Err(_) => fs::write(log_directory.join(OWNER), serde_json::to_vec(owner)?),
+    }
+}
+
+/// The paths in a directory; none if it does not exist.
+///
+/// # Errors
+/// If it is unreadable.
+pub fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries?.map(|entry| Ok(entry?.path())).collect(),
+    }
+}

@@ -1,0 +1,54 @@
+//! Turns the lines that a search finds into the body of a response.
+
+use std::io;
+
+use bytes::Bytes;
+use common::api::logs::{LogEntry, LogLine};
+use futures_util::{Stream, stream};
+use tokio::sync::Semaphore;
+
+/// The size of the pieces of a response.
+const PIECE_BYTES: usize = 64 << 10;
+
+/// The threads that search at the same time. The other cores belong to the applications.
+static SEARCHING: Semaphore = Semaphore::const_new(2);
+
+/// The result of a search, oldest first. Taking a line may block.
+pub type FoundLines = Box<dyn Iterator<Item = io::Result<LogLine>> + Send>;
+
+/// Runs a search, and returns one JSON object per line. It advances only while the response is read, so a slow reader
+/// holds neither a thread nor much memory. A failure ends it with a warning.
+pub fn json_lines(
+    search: impl FnOnce() -> io::Result<FoundLines> + Send + 'static,
+) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
+    let begin = |search: Box<dyn FnOnce() -> io::Result<FoundLines> + Send>| {
+        search().unwrap_or_else(|error| Box::new(std::iter::once(Err(error))))
+    };
+    let search: Box<dyn FnOnce() -> io::Result<FoundLines> + Send> = Box::new(search);
+    let lines: FoundLines = Box::new(std::iter::once(search).flat_map(begin));
+    stream::try_unfold(lines, |lines| async move {
+        let permit = SEARCHING.acquire().await.map_err(io::Error::other)?;
+        let piece = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            next_piece(lines)
+        });
+        piece.await.map_err(io::Error::other)?
+    })
+}
+
+fn next_piece(mut lines: FoundLines) -> io::Result<Option<(Bytes, FoundLines)>> {
+    let mut piece = Vec::new();
+    while piece.len() < PIECE_BYTES {
+        match lines.next() {
+            Some(Ok(line)) => serde_json::to_writer(&mut piece, &line)?,
+            Some(Err(error)) => {
+                let warning = format!("could not read a log: {error}");
+                serde_json::to_writer(&mut piece, &LogEntry::Warning { warning })?;
+                lines = Box::new(std::iter::empty());
+            }
+            None => break,
+        }
+        piece.push(b'\n');
+    }
+    Ok((!piece.is_empty()).then(|| (piece.into(), lines)))
+}
