@@ -1,33 +1,34 @@
 //! `pm logs`: prints what instances write, and how they ended.
 //!
-//! People get lines, with the instance's name if there are several. Programs get one JSON object per line. Nodes keep
-//! the logs of instances that are gone for a while.
+//! People get lines, with the instance's name if there are several. Programs get one JSON object per line. The last
+//! lines and new ones are read from each instance's log ([`recent`], [`follow`]); anything else is a [`search`], which
+//! the cluster carries out.
 
+mod follow;
+mod period;
+mod recent;
 mod screen;
+mod search;
 
-use std::collections::BTreeSet;
-use std::time::Duration;
-
-use bytes::Bytes;
 use clap::Args;
 use common::api::ApplicationView;
-use common::id::{ApplicationName, InstanceId, InstanceTypeName};
+use common::id::{ApplicationName, InstanceId, InstanceTypeName, VersionNumber};
 use common::instance::GoneInstance;
-use pacemaker_client::{Client, LogPosition};
-use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
 
-use self::screen::{Printer, Screen};
+use self::screen::Screen;
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
-use crate::progress::write_stderr;
 use crate::suggestion::typed_application;
 use crate::value;
 
 /// Arguments of `pm logs`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-With --format json, each line is a JSON object: {\"instance\": N, \"type\": TYPE, \"line\": TEXT}.")]
+--since, --until and --grep search all instances and versions, also those that are gone.
+A TIME is local: 10m, 2h, 14:05, yesterday, tuesday, \"tuesday 14:05\", 2026-12-22, or RFC 3339.
+
+With --format json, each line is a JSON object:
+{\"time\": MILLISECONDS, \"instance\": N, \"type\": TYPE, \"version\": N, \"line\": TEXT}.")]
 pub(crate) struct LogsArguments {
     /// The application.
     application: ApplicationName,
@@ -40,15 +41,43 @@ pub(crate) struct LogsArguments {
     /// Only this instance, of any version, even if it is gone.
     #[arg(long, value_name = "N", value_parser = value::instance)]
     instance: Option<InstanceId>,
-    /// How many past lines of each instance to show.
-    #[arg(short = 'n', long, value_name = "N", default_value_t = 100, value_parser = value::count)]
-    lines: u32,
+    /// How many past lines to show: of each instance (100 by default), or of a search (all by default).
+    #[arg(short = 'n', long, value_name = "N", value_parser = value::count)]
+    lines: Option<u32>,
+    /// Only lines from this time on.
+    #[arg(long, value_name = "TIME")]
+    since: Option<String>,
+    /// Only lines before this time. Without a day, it is on the day of --since.
+    #[arg(long, value_name = "TIME", conflicts_with = "follow")]
+    until: Option<String>,
+    /// Only lines that contain this text, in any letter case.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    grep: Option<String>,
+    /// Show the requests that the routers passed on or refused, instead of the output.
+    #[arg(long)]
+    requests: bool,
+    /// Show the request with this ID, as on an error page, and the output at that time.
+    #[arg(long, value_name = "ID", conflicts_with_all = [
+        "follow", "instance_type", "instance", "lines", "since", "until", "grep", "requests",
+    ])]
+    request: Option<String>,
+    /// Begin each line with its time, also if the output is not a terminal.
+    #[arg(long, short = 't')]
+    timestamps: bool,
 }
 
-/// Chunks that wait to be printed. If the terminal is slow, the readers slow down too.
-const CHUNKS_WAITING: usize = 16;
-/// The time between two searches for new instances.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+impl LogsArguments {
+    const fn is_search(&self) -> bool {
+        self.since.is_some()
+            || self.until.is_some()
+            || self.grep.is_some()
+            || self.requests
+            || self.request.is_some()
+    }
+}
+
+/// The past lines that are shown by default: a few screens.
+const LINES_SHOWN: u32 = 100;
 /// The gone instances of a type whose logs are shown by default: as many as may fail before a deployment is given up.
 const GONE_SHOWN: usize = 3;
 
@@ -57,6 +86,7 @@ const GONE_SHOWN: usize = 3;
 struct Source {
     instance: InstanceId,
     instance_type: InstanceTypeName,
+    version: VersionNumber,
     /// True if the instance is gone, and only its log remains.
     is_gone: bool,
 }
@@ -66,6 +96,7 @@ impl From<&GoneInstance> for Source {
         Self {
             instance: gone.id,
             instance_type: gone.instance_type.clone(),
+            version: gone.version,
             is_gone: true,
         }
     }
@@ -77,19 +108,25 @@ pub(crate) async fn run(
     arguments: &LogsArguments,
 ) -> Result<(), CommandError> {
     let view = connection.application(&arguments.application).await?;
-    let sources = sources(&view, arguments);
-    if sources.is_empty() && !arguments.follow {
-        return Err(nothing_to_read(&view, arguments));
+    let mut screen = Screen::new(connection, arguments);
+    if arguments.follow {
+        return tokio::select! {
+            result = follow::run(&mut screen, arguments, view) => result,
+            interrupted = tokio::signal::ctrl_c() => {
+                interrupted.map_err(|error| CommandError::file("wait for signals", &error))
+            }
+        };
     }
-    if !arguments.follow {
-        return print_all(connection, &sources, arguments.lines).await;
-    }
-    tokio::select! {
-        result = follow(connection, arguments, view) => result,
-        interrupted = tokio::signal::ctrl_c() => {
-            interrupted.map_err(|error| CommandError::file("wait for signals", &error))
+    let printed = if arguments.is_search() {
+        search::print_all(&mut screen, arguments, &view).await
+    } else {
+        let sources = sources(&view, arguments);
+        if sources.is_empty() {
+            return Err(nothing_to_read(&view, arguments));
         }
-    }
+        recent::print_all(&mut screen, sources, arguments.lines.unwrap_or(LINES_SHOWN)).await
+    };
+    screen.flush().and(printed)
 }
 
 fn nothing_to_read(view: &ApplicationView, arguments: &LogsArguments) -> CommandError {
@@ -108,9 +145,9 @@ fn nothing_to_read(view: &ApplicationView, arguments: &LogsArguments) -> Command
             typed_application(view)
         )
     } else {
+        let name = typed_application(view);
         format!(
-            "`pm status {}` lists the instances",
-            typed_application(view)
+            "`pm status {name}` lists the instances, and `pm logs {name} --since 7d` searches older logs"
         )
     };
     CommandError::new(
@@ -133,10 +170,16 @@ fn sources(view: &ApplicationView, arguments: &LogsArguments) -> Vec<Source> {
         .versions
         .iter()
         .filter(|version| instance.is_some() || view.is_shown(version))
-        .flat_map(|version| &version.instance_types)
-        .flat_map(|instance_type| {
+        .flat_map(|version| {
+            version
+                .instance_types
+                .iter()
+                .map(|one| (version.number, one))
+        })
+        .flat_map(|(version, instance_type)| {
             let instances = instance_type.instances.iter();
-            instances.map(|instance| Source {
+            instances.map(move |instance| Source {
+                version,
                 instance: instance.id,
                 instance_type: instance_type.name.clone(),
                 is_gone: false,
@@ -149,170 +192,6 @@ fn sources(view: &ApplicationView, arguments: &LogsArguments) -> Vec<Source> {
             asked.is_none_or(|asked| *asked == source.instance_type)
         })
         .collect()
-}
-
-/// Prints the existing output of each instance. If one log cannot be read, the others are still printed.
-async fn print_all(
-    connection: &Connection,
-    sources: &[Source],
-    lines: u32,
-) -> Result<(), CommandError> {
-    let mut screen = Screen::new(connection);
-    screen.prefixed = sources.len() > 1;
-    let mut unreadable = Vec::new();
-    for source in sources {
-        let doing = format!("read the log of instance {}", source.instance);
-        match print_whole(&mut screen, source, lines).await? {
-            Ok(true) => {}
-            Ok(false) => write_stderr(&format!(
-                "note: instance {} of `{}` has printed nothing",
-                source.instance, source.instance_type
-            )),
-            Err(error) if error.is_unreachable() => return Err(connection.failed(doing)(error)),
-            Err(error) => unreadable.push(connection.failed(doing)(error)),
-        }
-    }
-    if unreadable.len() == sources.len()
-        && let Some(first) = unreadable.first()
-    {
-        return Err(first.clone());
-    }
-    for error in unreadable {
-        write_stderr(&format!("note: could not {}: {}", error.doing, error.why));
-    }
-    Ok(())
-}
-
-/// Returns true if there was output. The inner error is from the cluster, the outer one from the terminal.
-async fn print_whole(
-    screen: &mut Screen<'_>,
-    source: &Source,
-    lines: u32,
-) -> Result<Result<bool, pacemaker_client::Error>, CommandError> {
-    let client = &screen.connection.client;
-    let mut printer = Printer::new(source.clone());
-    let mut position = LogPosition::LastLines(lines);
-    let mut has_printed = false;
-    loop {
-        let chunk = match client.instance_log(source.instance, position, false).await {
-            Ok(chunk) => chunk,
-            Err(error) => {
-                printer.finish(screen)?;
-                return Ok(Err(error));
-            }
-        };
-        let is_over = chunk.bytes.is_empty() || chunk.is_end;
-        has_printed |= !chunk.bytes.is_empty();
-        printer.push(screen, &chunk.bytes)?;
-        position = LogPosition::After(chunk.next_offset);
-        if is_over {
-            printer.finish(screen)?;
-            return Ok(Ok(has_printed || lines == 0));
-        }
-    }
-}
-
-async fn follow(
-    connection: &Connection,
-    arguments: &LogsArguments,
-    mut view: ApplicationView,
-) -> Result<(), CommandError> {
-    let (sender, mut chunks) = mpsc::channel(CHUNKS_WAITING);
-    let mut readers = JoinSet::new();
-    let mut screen = Screen::new(connection);
-    let mut printers: Vec<Printer> = Vec::new();
-    let mut known = BTreeSet::new();
-    let listed = watch::Sender::new(BTreeSet::new());
-    let mut interval = tokio::time::interval(LOOK_INTERVAL);
-    let mut position = LogPosition::LastLines(arguments.lines);
-    loop {
-        let sources = sources(&view, arguments);
-        let live = sources.iter().filter(|source| !source.is_gone);
-        listed.send_replace(live.map(|source| source.instance).collect());
-        for source in sources {
-            if known.insert(source.instance) {
-                let (client, instance) = (connection.client.clone(), source.instance);
-                let (chunks, listed) = (sender.clone(), listed.subscribe());
-                readers.spawn(async move {
-                    read(client, instance, position, &chunks, &listed).await;
-                    // The receiver is only dropped when the whole command ends.
-                    chunks.send((instance, None)).await.unwrap_or_default();
-                });
-                printers.push(Printer::new(source));
-            }
-        }
-        screen.prefixed = printers.len() > 1;
-        // Logs of instances that start later are read from the beginning.
-        position = LogPosition::After(0);
-        loop {
-            tokio::select! {
-                Some((instance, bytes)) = chunks.recv() => {
-                    let mut all = printers.iter_mut();
-                    if let Some(printer) = all.find(|printer| printer.source.instance == instance) {
-                        match bytes {
-                            Some(bytes) => printer.push(&mut screen, &bytes)?,
-                            None => printer.finish(&mut screen)?,
-                        }
-                    }
-                    if connection.output.is_abandoned() {
-                        return Ok(());
-                    }
-                }
-                _ = interval.tick() => break,
-            }
-        }
-        for printer in &mut printers {
-            printer.wait_no_longer(&mut screen)?;
-        }
-        while readers.try_join_next().is_some() {}
-        // Stdout was closed, as by `pm logs APP --follow | head -1`.
-        if connection.output.is_abandoned() {
-            return Ok(());
-        }
-        match connection.client.application(view.id).await {
-            Ok(newer) => view = newer,
-            // Instances keep running without the pacemaker, so their logs are still followed.
-            Err(error) if error.is_unreachable() => {}
-            Err(error) => return Err(connection.failed("follow the logs")(error)),
-        }
-    }
-}
-
-/// Reads the log of one instance until the instance is gone.
-async fn read(
-    client: Client,
-    instance: InstanceId,
-    mut position: LogPosition,
-    chunks: &mpsc::Sender<(InstanceId, Option<Bytes>)>,
-    listed: &watch::Receiver<BTreeSet<InstanceId>>,
-) {
-    loop {
-        match client.instance_log(instance, position, true).await {
-            Ok(chunk) => {
-                position = LogPosition::After(chunk.next_offset);
-                if !chunk.bytes.is_empty()
-                    && chunks.send((instance, Some(chunk.bytes))).await.is_err()
-                {
-                    return;
-                }
-                if chunk.is_end {
-                    return;
-                }
-            }
-            Err(error) if error.is_unreachable() => pause().await,
-            // The instance is still being prepared, or its node is unreachable. The log will follow.
-            Err(_) if listed.borrow().contains(&instance) => pause().await,
-            Err(_) => return,
-        }
-    }
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the loop that polls an unreachable cluster: no event says when it is back"
-)]
-async fn pause() {
-    tokio::time::sleep(LOOK_INTERVAL).await;
 }
 
 #[cfg(test)]

@@ -147,6 +147,13 @@ pub(crate) fn word<T: Serialize>(value: &T) -> String {
     }
 }
 
+/// A time in the local time zone, in a form that `--to` and `--since` accept.
+pub(crate) fn local(time: Timestamp) -> String {
+    let exact = jiff::Timestamp::from_millisecond(time.0.cast_signed()).unwrap_or_default();
+    let zoned = exact.to_zoned(jiff::tz::TimeZone::system());
+    zoned.strftime("%Y-%m-%d %H:%M:%S%:z").to_string()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

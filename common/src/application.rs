@@ -33,6 +33,9 @@ pub struct VersionSpec {
     /// The paths of the package that persist across versions. None is below another.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keep: Vec<KeptPath>,
+    /// The limits for its logs, if the manifest sets them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub logs: Option<LogRetention>,
     /// How to build the package from the source. Without this, the source is the package.
     #[serde(default)]
     pub prepare: Option<PrepareSpec>,

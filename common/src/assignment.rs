@@ -6,7 +6,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::application::{HealthSpec, Limits, RuntimeSpec, ServiceSpec, ShellScript, StopSpec};
+use crate::application::{
+    HealthSpec, Limits, LogRetention, RuntimeSpec, ServiceSpec, ShellScript, StopSpec,
+};
 use crate::digest::Digest;
 use crate::id::{
     ApplicationId, ApplicationName, Generation, InstanceId, InstanceTypeName, JobId, NodeId,
@@ -123,6 +125,9 @@ pub struct AssignedInstance {
     /// The resources that it may use.
     #[serde(default, skip_serializing_if = "Limits::are_none")]
     pub limits: Limits,
+    /// The limits for its application's logs, if they are not the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub logs: Option<LogRetention>,
     /// The health probes, in addition to listening on the port.
     pub health: Option<HealthSpec>,
     /// How to stop it.

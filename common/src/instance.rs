@@ -86,8 +86,8 @@ pub struct GoneInstance {
     pub at: Timestamp,
 }
 
-/// How many removed instances of an application are remembered, and their logs kept on the nodes: enough for the last
-/// few changes, which people ask about.
+/// How many removed instances of an application are remembered: enough for the last few changes, which people ask
+/// about. A search finds the logs of earlier ones.
 pub const GONE_INSTANCES_KEPT: usize = 20;
 
 /// The kinds of failure that hearts report.

@@ -210,6 +210,7 @@ impl Shared {
             home: self.planner.home(assigned.home.as_deref()),
             directory,
             instance: NO_INSTANCE,
+            log_limits: LOG_LIMITS,
             run: format!("build.{}", assigned.job),
             cancelled,
         };

@@ -65,6 +65,7 @@ pub(crate) struct Keeping<'a> {
     pub(crate) directory: &'a WorkDirectory,
     /// Its instance; 0 for a build.
     pub(crate) instance: InstanceId,
+    pub(crate) log_limits: LogLimits,
     /// A name that no other run of this heart has.
     pub(crate) run: String,
     pub(crate) cancelled: &'a CancellationToken,
@@ -164,7 +165,7 @@ impl Keeping<'_> {
             environment: BTreeMap::from([("PATH".to_owned(), "/usr/bin:/bin".to_owned())]),
             secrets: Secrets::default(),
             log_directory: self.directory.log(),
-            log_limits: LogLimits::default(),
+            log_limits: self.log_limits,
             limit: STEP_LIMIT,
             code: FailureCode::Disk,
             lease: None,

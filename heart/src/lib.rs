@@ -51,6 +51,7 @@ mod fetch;
 mod follow;
 mod health;
 mod http;
+mod instance_logs;
 mod keep;
 mod keep_lease;
 mod kept_assignment;

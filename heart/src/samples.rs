@@ -65,6 +65,7 @@ pub(crate) fn instance(id: u64) -> AssignedInstance {
         standalone: false,
         exclusive: false,
         home: None,
+        logs: None,
         directories: Vec::new(),
         shared_directories: Vec::new(),
         keep: None,

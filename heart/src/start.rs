@@ -303,6 +303,11 @@ impl Tasks {
         tasks.spawn(self.follower.run());
         tasks.spawn(self.reporter.run());
         tasks.spawn(self.watched.run());
+        tasks.spawn(crate::instance_logs::enforce_limits(
+            self.executor.directories.clone(),
+            self.sync.assignments.clone(),
+            self.ending.clone(),
+        ));
         tasks.spawn(self.sync.run());
         let mut outcome = tasks.join_next().await.unwrap_or(Ok(()));
         self.ending.cancel();

@@ -26,6 +26,7 @@ mod jobs;
 mod join;
 mod keep;
 mod listen;
+mod log_search;
 mod moves;
 mod nodes;
 mod notifications;
@@ -93,6 +94,7 @@ pub(crate) use crate::http::certificates::Certificates;
 use crate::http::endpoint::Route;
 use crate::http::error::{ApiResult, Failure};
 use crate::http::fresh::ReadBarrier;
+use crate::instance_logs::InstanceLogs;
 use crate::leader::Leader;
 use crate::membership::Members;
 use crate::metrics::Metrics;
@@ -130,6 +132,7 @@ pub(crate) struct Api {
     pub(crate) packages: Packages,
     pub(crate) job_logs: JobLogs,
     pub(crate) cron_logs: CronLogs,
+    pub(crate) instance_logs: InstanceLogs,
     /// The clock by which crons are due.
     pub(crate) wall_clock: WallClock,
     pub(crate) metrics: Metrics,

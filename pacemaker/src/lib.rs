@@ -47,6 +47,7 @@ mod founding;
 mod hook;
 mod http;
 mod identity;
+mod instance_logs;
 mod leader;
 mod membership;
 mod metrics;

@@ -4,7 +4,7 @@ use common::node::Node;
 use common::secret::Secret;
 use host::error_chain;
 use pacemaker_client::Connections;
-use reqwest::RequestBuilder;
+use reqwest::{Method, RequestBuilder};
 
 /// A cloneable handle that begins requests to nodes.
 #[derive(Clone, Debug)]
@@ -17,14 +17,24 @@ pub(crate) struct NodeRequests {
 impl NodeRequests {
     /// Begins a `GET`; the caller sets its timeout. An error says why no client could be made.
     pub(crate) fn get(&self, node: &Node, path: &str) -> Result<RequestBuilder, String> {
+        self.request(node, Method::GET, path)
+    }
+
+    /// The same for any method.
+    pub(crate) fn request(
+        &self,
+        node: &Node,
+        method: Method,
+        path: &str,
+    ) -> Result<RequestBuilder, String> {
         let client = self
             .connections
             .to(node.id)
             .map_err(|error| error_chain(&error))?;
-        let request = client.get(format!(
-            "{}{path}",
-            node.description.api.trim_end_matches('/')
-        ));
+        let request = client.request(
+            method,
+            format!("{}{path}", node.description.api.trim_end_matches('/')),
+        );
         Ok(if self.connections.is_tls() {
             request
         } else {

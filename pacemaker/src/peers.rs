@@ -26,6 +26,8 @@ pub(crate) const REPLICA_PACKAGES: &str = "/v1/replicas/packages";
 pub(crate) const REPLICA_JOB_LOG: &str = "/v1/replicas/jobs/{job}/log";
 /// GET `?after=N`: a cron run's log on the receiver's disk.
 pub(crate) const REPLICA_CRON_LOG: &str = "/v1/replicas/cron-runs/{run}/log";
+/// POST: searches the receiver's copies of the logs of instances.
+pub(crate) const REPLICA_LOG_SEARCH: &str = "/v1/replicas/logs/search";
 /// `PM-Log-Length`: how long the log is on the disk of the pacemaker that answers.
 pub(crate) const LOG_LENGTH: &str = "pm-log-length";
 /// `PM-Forwarded`: marks a request that another pacemaker forwarded. It is not forwarded again.

@@ -31,6 +31,7 @@ use crate::error::Error;
 use crate::founding::prepare_cluster;
 use crate::http::{self, Api, Attempts, Certificates, Logins, TokenUses};
 use crate::identity::{Identity, random_id};
+use crate::instance_logs::InstanceLogs;
 use crate::leader::LeaderLoop;
 use crate::membership::{MachineChecker, Members, StatusSource};
 use crate::metrics::Metrics;
@@ -173,6 +174,7 @@ async fn start_with(
         packages: blobs.packages.clone(),
         job_logs: blobs.job_logs.clone(),
         cron_logs: blobs.cron_logs.clone(),
+        instance_logs: InstanceLogs::new(&config.data_dir, replica, &nodes, &pacemakers),
         wall_clock: config.wall_clock,
         pacemakers,
         metrics: metrics.clone(),
@@ -200,6 +202,11 @@ async fn start_with(
     let sent = crons_sent.clone().drop_guard();
     tasks.spawn(crons::run(cron_parts, stop.clone(), sent));
     tasks.spawn(members.run(stop.clone()));
+    tasks.spawn(
+        api.instance_logs
+            .clone()
+            .copy(proposer.clone(), stop.clone()),
+    );
     let running = group.spawn(&mut tasks, proposer, &stop);
     tasks.spawn(blobs.run(Arc::clone(replica), proposer.clone(), stop.clone()));
     let beginning = tokio::spawn(begin(config, Arc::clone(&api), stop.clone()));

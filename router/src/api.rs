@@ -3,14 +3,17 @@
 //! Open to pacemakers with their certificate, and to tokens whose hash is configured.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 
+use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use common::api::logs::{NodeLogSearch, ROUTER_SEARCH};
 use common::api::{PROBLEM_CONTENT_TYPE, Problem, instances};
 use common::id::{Generation, InstanceId};
 use futures_util::future::join_all;
@@ -18,6 +21,7 @@ use pacemaker_client::Gate;
 use pacemaker_client::tls::PeerIdentity;
 use serde::Serialize;
 
+use crate::statistics::access_log;
 use crate::worker::Shared;
 
 /// The most connections that one request may open; pacemakers ask about fewer instances.
@@ -39,10 +43,16 @@ struct TableView {
 }
 
 /// The routes, which the agent merges with those of other roles.
-pub(crate) fn routes(shared: Arc<Shared>, token_hashes: Vec<String>) -> Router {
+pub(crate) fn routes(shared: Arc<Shared>, data_dir: PathBuf, token_hashes: Vec<String>) -> Router {
+    let requests = move |Json(asked): Json<NodeLogSearch>| async {
+        Body::from_stream(logs::json_lines(move || {
+            access_log::search(&data_dir, asked)
+        }))
+    };
     Router::new()
         .route("/v1/router/table", get(table))
         .route(instances::ROUTER_LOOKS.path, post(look))
+        .route(ROUTER_SEARCH.path, post(requests))
         .route_layer(from_fn_with_state(Gate::new(token_hashes), authorize))
         .with_state(shared)
 }

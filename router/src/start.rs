@@ -165,7 +165,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         log_writer,
     };
     Ok(Running {
-        routes: api::routes(Arc::clone(&shared), config.token_hashes),
+        routes: api::routes(Arc::clone(&shared), config.data_dir, config.token_hashes),
         metrics: metrics::scraper(&shared),
         counters,
         address,

@@ -1,140 +1,151 @@
 //! Prints the lines of several instances without mixing them.
 
-use common::id::InstanceId;
+use std::io::IsTerminal as _;
 
-use super::Source;
+use common::api::logs::{LogLine, LoggedRequest};
+use common::id::{InstanceId, InstanceTypeName, VersionNumber};
+use common::log_lines::RawLine;
+use common::time::Timestamp;
+use jiff::tz::TimeZone;
+use serde::Serialize;
+
+use super::{LogsArguments, Source};
 use crate::connection::Connection;
 use crate::error::CommandError;
 
-/// The longest line that is kept together. In a longer one, output of other instances may appear.
-const LINE_MAX_BYTES: usize = 64 * 1024;
+/// The output that is collected before it is written.
+const BUFFER_BYTES: usize = 64 * 1024;
+
+/// A line for programs.
+#[derive(Serialize)]
+struct JsonLine<'a> {
+    time: Option<Timestamp>,
+    instance: Option<InstanceId>,
+    #[serde(rename = "type")]
+    instance_type: Option<&'a InstanceTypeName>,
+    version: Option<VersionNumber>,
+    line: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    request: Option<&'a LoggedRequest>,
+}
 
 /// The state of the output so far.
 pub(super) struct Screen<'a> {
     pub(super) connection: &'a Connection,
     /// True if each line begins with the name of its instance.
     pub(super) prefixed: bool,
+    /// The format of times; none if they are left out.
+    time_format: Option<&'static str>,
+    zone: TimeZone,
     /// The instance whose last line is still incomplete.
     open: Option<InstanceId>,
+    buffer: Vec<u8>,
 }
 
 impl<'a> Screen<'a> {
-    pub(super) const fn new(connection: &'a Connection) -> Self {
+    pub(super) fn new(connection: &'a Connection, arguments: &LogsArguments) -> Self {
+        // Scripts that read `pm logs` must not suddenly get another column.
+        let time_format = if arguments.timestamps {
+            Some("%Y-%m-%dT%H:%M:%S%.3f%:z ")
+        } else {
+            std::io::stdout()
+                .is_terminal()
+                .then_some("%Y-%m-%d %H:%M:%S%.3f ")
+        };
         Self {
             connection,
             prefixed: false,
+            time_format,
+            zone: TimeZone::system(),
             open: None,
+            buffer: Vec::new(),
         }
     }
 
-    /// Prints output of an instance. It may end in the middle of a line, which the next output continues.
-    fn print(&mut self, source: &Source, bytes: &[u8]) -> Result<(), CommandError> {
-        let Source {
-            instance,
-            instance_type,
-            ..
-        } = source;
-        let mut text = Vec::with_capacity(bytes.len());
+    /// Prints output of an instance. It may lack the end of its line, which the next output continues.
+    pub(super) fn print(&mut self, source: &Source, line: &RawLine) -> Result<(), CommandError> {
         if self.connection.output.is_json() {
-            for line in bytes.split_inclusive(|byte| *byte == b'\n') {
-                let line = String::from_utf8_lossy(line);
-                let object = serde_json::json!({
-                    "instance": instance,
-                    "type": instance_type,
-                    "line": line.trim_end_matches('\n'),
-                });
-                text.extend_from_slice(object.to_string().as_bytes());
-                text.push(b'\n');
-            }
-            return self.connection.output.bytes(&text);
+            return self.print_json(&JsonLine {
+                time: line.time,
+                instance: Some(source.instance),
+                instance_type: Some(&source.instance_type),
+                version: Some(source.version),
+                line: String::from_utf8_lossy(&line.bytes).trim_end_matches('\n'),
+                request: None,
+            });
         }
-        let mut is_continued = self.open == Some(*instance);
-        if self.open.is_some() && !is_continued {
-            text.push(b'\n');
+        if self.open != Some(source.instance) {
+            self.begin_line(line.time, || {
+                format!("{}.{}", source.instance_type, source.instance)
+            });
         }
-        for line in bytes.split_inclusive(|byte| *byte == b'\n') {
-            if self.prefixed && !is_continued {
-                text.extend_from_slice(format!("{instance_type}.{instance} | ").as_bytes());
-            }
-            is_continued = false;
-            text.extend_from_slice(line);
+        self.buffer.extend_from_slice(&line.bytes);
+        self.open = (!line.bytes.ends_with(b"\n")).then_some(source.instance);
+        self.flush_if_full()
+    }
+
+    /// Prints a line that a search found.
+    pub(super) fn print_found(&mut self, line: &LogLine) -> Result<(), CommandError> {
+        if self.connection.output.is_json() {
+            return self.print_json(&JsonLine {
+                time: Some(line.time),
+                instance: line.instance,
+                instance_type: line.instance_type.as_ref(),
+                version: line.version,
+                line: &line.line,
+                request: line.request.as_ref(),
+            });
         }
-        self.open = (!bytes.ends_with(b"\n")).then_some(*instance);
-        self.connection.output.bytes(&text)
+        self.begin_line(Some(line.time), || line.source());
+        self.buffer.extend_from_slice(line.line.as_bytes());
+        self.buffer.push(b'\n');
+        self.flush_if_full()
+    }
+
+    fn print_json(&mut self, line: &JsonLine<'_>) -> Result<(), CommandError> {
+        serde_json::to_writer(&mut self.buffer, line)
+            .map_err(|error| CommandError::file("print the result", &error.into()))?;
+        self.buffer.push(b'\n');
+        self.flush_if_full()
+    }
+
+    fn begin_line(&mut self, time: Option<Timestamp>, source: impl FnOnce() -> String) {
+        if self.open.take().is_some() {
+            self.buffer.push(b'\n');
+        }
+        if let Some((format, time)) = self.time_format.zip(time) {
+            let exact = jiff::Timestamp::from_millisecond(time.0.cast_signed());
+            let local = exact.unwrap_or_default().to_zoned(self.zone.clone());
+            self.buffer
+                .extend(local.strftime(format).to_string().bytes());
+        }
+        if self.prefixed {
+            self.buffer.extend(source().bytes().chain(*b" | "));
+        }
     }
 
     /// Ends the incomplete line of an instance that will print no more.
-    fn close(&mut self, instance: InstanceId) -> Result<(), CommandError> {
-        if self.open != Some(instance) {
+    pub(super) fn close(&mut self, instance: InstanceId) {
+        if self.open.take_if(|open| *open == instance).is_some() {
+            self.buffer.push(b'\n');
+        }
+    }
+
+    fn flush_if_full(&mut self) -> Result<(), CommandError> {
+        if self.buffer.len() < BUFFER_BYTES {
             return Ok(());
         }
-        self.open = None;
-        self.connection.output.bytes(b"\n")
-    }
-}
-
-/// Collects the output of one instance until its lines are complete.
-pub(super) struct Printer {
-    pub(super) source: Source,
-    /// The beginning of an incomplete line.
-    partial: Vec<u8>,
-    /// True if it was already there at the last check.
-    has_waited: bool,
-}
-
-impl Printer {
-    pub(super) const fn new(source: Source) -> Self {
-        Self {
-            source,
-            partial: Vec::new(),
-            has_waited: false,
+        self.flush()?;
+        // The reader has closed stdout, as `head` does, so reading on would be wasted.
+        if self.connection.output.is_abandoned() {
+            return Err(CommandError::told(0));
         }
+        Ok(())
     }
 
-    /// Prints all complete lines; the rest waits for its end.
-    pub(super) fn push(
-        &mut self,
-        screen: &mut Screen<'_>,
-        bytes: &[u8],
-    ) -> Result<(), CommandError> {
-        self.has_waited = false;
-        self.partial.extend_from_slice(bytes);
-        let end = match self.partial.iter().rposition(|byte| *byte == b'\n') {
-            Some(end) => end + 1,
-            None if self.partial.len() > LINE_MAX_BYTES => whole_characters(&self.partial),
-            None => return Ok(()),
-        };
-        let whole: Vec<u8> = self.partial.drain(..end).collect();
-        screen.print(&self.source, &whole)
-    }
-
-    /// Shows a person an incomplete line that does not continue, such as a question or a row of dots. Programs only
-    /// get complete lines.
-    pub(super) fn wait_no_longer(&mut self, screen: &mut Screen<'_>) -> Result<(), CommandError> {
-        if self.partial.is_empty() || screen.connection.output.is_json() {
-            return Ok(());
-        }
-        if !std::mem::replace(&mut self.has_waited, true) {
-            return Ok(());
-        }
-        let begun = std::mem::take(&mut self.partial);
-        screen.print(&self.source, &begun)
-    }
-
-    /// Prints the rest after the last output.
-    pub(super) fn finish(&mut self, screen: &mut Screen<'_>) -> Result<(), CommandError> {
-        let rest = std::mem::take(&mut self.partial);
-        if !rest.is_empty() {
-            screen.print(&self.source, &rest)?;
-        }
-        screen.close(self.source.instance)
-    }
-}
-
-/// The length of the text without an incomplete character at its end.
-fn whole_characters(text: &[u8]) -> usize {
-    match std::str::from_utf8(text) {
-        Err(error) if error.error_len().is_none() => error.valid_up_to(),
-        Ok(_) | Err(_) => text.len(),
+    /// Writes what has been collected.
+    pub(super) fn flush(&mut self) -> Result<(), CommandError> {
+        let text = std::mem::take(&mut self.buffer);
+        self.connection.output.bytes(&text)
     }
 }

@@ -82,7 +82,13 @@ fn shown(view: &ApplicationView, instance: Option<u64>) -> Vec<u64> {
         follow: false,
         instance_type: None,
         instance: instance.map(InstanceId),
-        lines: 100,
+        lines: None,
+        since: None,
+        until: None,
+        grep: None,
+        requests: false,
+        request: None,
+        timestamps: false,
     };
     let sources = sources(view, &arguments);
     sources.iter().map(|source| source.instance.0).collect()

@@ -9,12 +9,12 @@ use common::manifest::service::POSTGRES;
 use common::time::Timestamp;
 use jiff::Zoned;
 use jiff::civil::{DateTime, Time};
-use jiff::tz::TimeZone;
 use tokio::time::Instant;
 
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
 use crate::output::ago;
+use crate::output::local;
 use crate::progress::bytes;
 
 /// The word for the latest time that can be recovered.
@@ -124,13 +124,6 @@ fn in_words(windows: &[RecoveryWindow]) -> String {
         format!("from {from} to {}", local(window.until))
     });
     words.collect::<Vec<_>>().join(", or ")
-}
-
-/// A time in the local time zone, in a form that `--to` accepts.
-fn local(time: Timestamp) -> String {
-    let exact = jiff::Timestamp::from_millisecond(time.0.cast_signed()).unwrap_or_default();
-    let zoned = exact.to_zoned(TimeZone::system());
-    zoned.strftime("%Y-%m-%d %H:%M:%S%:z").to_string()
 }
 
 /// Reads a past time. Without an offset, it is in the time zone of `now`, and without a date, it is today.

@@ -7,9 +7,13 @@ use std::path::Path;
 use common::api::logs::{LogOwner, LogTimes};
 
 use crate::filter::Pattern;
-use crate::segments::{Chunk, Segment, length, segments};
+use crate::retention::disk_share;
+use crate::segments::{Chunk, Segment, again_after_rotation, length, segments};
 use crate::stored::{StoredLog, write_owner};
 use crate::times::{SEGMENT_BYTES, TimeWriter, times_in};
+
+/// Copies leave this much of a disk free, or a tenth of a small one.
+const RESERVE_MAX_BYTES: u64 = 2 << 30;
 
 /// The times at which the lines of a chunk begin. If there are more than `limit` different ones, the chunk is cut.
 ///
@@ -20,7 +24,8 @@ pub fn times_of_lines(
     chunk: &mut Chunk,
     limit: usize,
 ) -> io::Result<LogTimes> {
-    let all = times_in(&segments(log_directory)?, chunk.start()..chunk.next_offset)?;
+    let range = chunk.start()..chunk.next_offset;
+    let all = again_after_rotation(|| times_in(&segments(log_directory)?, range.clone()))?;
     let every_line = Pattern::default();
     let starts = every_line.lines_in(&chunk.bytes);
     let starts = starts.map(|line| chunk.start() + line.start as u64);
@@ -37,7 +42,8 @@ pub fn times_of_lines(
 /// Adds a chunk to the copy of a log below `root`. Ignores a chunk that overlaps what the copy has.
 ///
 /// # Errors
-/// If the disk fails. The copy then ends somewhere in the chunk.
+/// If the disk fails: the copy then ends somewhere in the chunk. Also if the disk is nearly full, because the rest is
+/// needed for more important data.
 pub fn append_to_copy(
     root: &Path,
     owner: &LogOwner,
@@ -50,6 +56,10 @@ pub fn append_to_copy(
         return Ok(());
     }
     fs::create_dir_all(&directory)?;
+    let reserve = disk_share(root).min(RESERVE_MAX_BYTES);
+    if host::free_bytes(root).is_some_and(|free| free < reserve) {
+        return Err(io::ErrorKind::StorageFull.into());
+    }
     write_owner(&directory, owner)?;
     let first_time = times.at(chunk.start()).unwrap_or_default();
     let mut segment = Segment::at(&directory, chunk.start());

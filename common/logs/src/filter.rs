@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
-use common::api::logs::LogLine;
-use common::id::InstanceId;
+use common::api::logs::{LinePosition, LogLine};
 use common::time::Timestamp;
 use regex::bytes::{Regex, RegexBuilder};
 
@@ -61,13 +60,11 @@ impl Pattern {
 #[derive(Debug)]
 pub struct LastLines {
     /// By position, and then by arrival, because requests may share a position.
-    lines: BTreeMap<(Position, u64), LogLine>,
+    lines: BTreeMap<(LinePosition, u64), LogLine>,
     arrivals: u64,
     bytes: usize,
     limit: usize,
 }
-
-type Position = (Timestamp, Option<InstanceId>, Option<u64>);
 
 impl LastLines {
     /// Keeps at most `limit` lines, or fewer if they are very long.

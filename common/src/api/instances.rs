@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::logs::LOG_TIMES;
 use super::{Endpoint, Json, LOG_END, LOG_OFFSET, NoQuery, Text};
 use crate::id::InstanceId;
 
@@ -15,7 +16,8 @@ pub const LOG: Endpoint<InstanceId, InstanceLogQuery, (), Text> = Endpoint::get(
     "Read the log of an instance",
 )
 .waits()
-.answer_headers(&[LOG_OFFSET, LOG_END]);
+.headers(&[(LOG_TIMES, false)])
+.answer_headers(&[LOG_OFFSET, LOG_END, LOG_TIMES]);
 
 /// The same, served by the heart that stores the log.
 pub const HEART_LOG: Endpoint<InstanceId, InstanceLogQuery, (), Text> = Endpoint::get(
@@ -24,7 +26,8 @@ pub const HEART_LOG: Endpoint<InstanceId, InstanceLogQuery, (), Text> = Endpoint
     "Read the log of an instance",
 )
 .waits()
-.answer_headers(&[LOG_OFFSET, LOG_END]);
+.headers(&[(LOG_TIMES, false)])
+.answer_headers(&[LOG_OFFSET, LOG_END, LOG_TIMES]);
 
 /// Check whether a router can connect to these instances. The router serves this, and includes the result in its
 /// reports for a while.

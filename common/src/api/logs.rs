@@ -41,6 +41,8 @@ pub const HEART_LIST: Endpoint<(), LogListQuery, (), Json<LogList>> =
 /// `PM-Log-Times`. In a request for an instance's log, it is the most times that the response may have; the response is
 /// cut to fit. In the response, it has the [`LogTimes`].
 pub const LOG_TIMES: &str = "pm-log-times";
+/// The most times in a response: they fit into the 16 KiB that HTTP libraries allow for headers.
+pub const TIMES_MAX: usize = 700;
 /// The number of times that clients ask for: they fit into the 4 KiB that proxies allow for headers.
 pub const CLIENT_TIMES_MAX: usize = 128;
 /// The largest [`LogSearch::tail`], because these lines are held in memory.
@@ -141,10 +143,13 @@ pub struct LogLine {
     pub request: Option<LoggedRequest>,
 }
 
+/// The time, instance and offset of a line.
+pub type LinePosition = (Timestamp, Option<InstanceId>, Option<u64>);
+
 impl LogLine {
     /// The key by which lines are merged.
     #[must_use]
-    pub const fn position(&self) -> (Timestamp, Option<InstanceId>, Option<u64>) {
+    pub const fn position(&self) -> LinePosition {
         (self.time, self.instance, self.offset)
     }
 

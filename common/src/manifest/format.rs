@@ -85,6 +85,11 @@ static APPLICATION: Table = Table {
             "Directories and files of the package that persist across versions, such as data or db.sqlite3.",
             Shape::List(&KEEP),
         ),
+        Key::optional(
+            "logs",
+            "How much of the instances' output each node keeps.",
+            Shape::Map(&LOGS),
+        ),
         Key::optional("tags", "Free-form.", Shape::Free)
             .without_effect("application tags are checked, but not used"),
         Key::optional(
@@ -130,6 +135,21 @@ static PREPARE_SCRIPTS: List = List {
     of: Shape::Plugin(&plugins::SCRIPT),
     least: 0,
     most: SCRIPTS_MAX,
+};
+
+static LOGS: Table = Table {
+    keys: &[
+        Key::optional(
+            "size",
+            "The size of all its logs on one node; 256M by default.",
+            Shape::Text(&rule::LOG_SIZE),
+        ),
+        Key::optional(
+            "age",
+            "The age after which lines are removed; 14d by default.",
+            Shape::Text(&rule::LOG_AGE),
+        ),
+    ],
 };
 
 static RELEASE: Table = Table {

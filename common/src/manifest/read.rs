@@ -12,8 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use crate::application::{
-    HOME, HealthSpec, HttpsSpec, InstanceTypeSpec, Limits, PlacementSpec, PrepareSpec, ReleaseSpec,
-    ServiceSpec, ShellScript, StopSignal, StopSpec, TimeoutsSpec, VersionSpec,
+    HOME, HealthSpec, HttpsSpec, InstanceTypeSpec, Limits, LogRetention, PlacementSpec,
+    PrepareSpec, ReleaseSpec, ServiceSpec, ShellScript, StopSignal, StopSpec, TimeoutsSpec,
+    VersionSpec,
 };
 use crate::id::{
     ApplicationName, HostPattern, InstanceTypeName, NameError, PluginName, ServiceName,
@@ -54,6 +55,7 @@ pub(super) fn read(root: &Node) -> Read<VersionSpec> {
         application: name(need(application, "name")?, ApplicationName::parse)?,
         home: application.get("home").map(home).transpose()?,
         keep: Vec::new(),
+        logs: application.get("logs").map(logs).transpose()?,
         prepare: prepare(application, &env)?,
         release: application
             .get("release")
@@ -99,6 +101,14 @@ pub(super) fn scaled(root: &Node) -> BTreeSet<InstanceTypeName> {
 /// Removes the slash that some people write at the end of a directory.
 fn home(node: &Node) -> Read<String> {
     Ok(text(node)?.trim_end_matches('/').to_owned())
+}
+
+fn logs(node: &Node) -> Read<LogRetention> {
+    let usual = LogRetention::default();
+    Ok(LogRetention {
+        bytes: amount(node, "size", quantity::memory_bytes)?.unwrap_or(usual.bytes),
+        age: span(node, "age", usual.age)?,
+    })
 }
 
 fn prepare(application: &Node, env: &BTreeMap<String, String>) -> Read<Option<PrepareSpec>> {

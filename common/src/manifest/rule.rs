@@ -221,6 +221,23 @@ pub(super) static MEMORY: Rule = Rule {
     pattern: Some(r"^[0-9]+([KMGT](i?B)?)?$"),
 };
 
+/// The size of an application's logs: at least two segments, and at most what a search reads in a minute.
+pub(super) static LOG_SIZE: Rule = Rule {
+    expected: "a size from 8M to 10G, such as 100M or 1G",
+    check: |text| {
+        let bytes = quantity::memory_bytes(text);
+        because(bytes.is_some_and(|bytes| (8 << 20..=10 << 30).contains(&bytes)))
+    },
+    pattern: MEMORY.pattern,
+};
+
+/// The age of log lines. A segment covers up to a day, so a shorter limit would not hold.
+pub(super) static LOG_AGE: Rule = Rule {
+    expected: "a length of time from 1d to 1y, such as 30d",
+    check: |text| because(quantity::span_within(text, 86_400_000, 365 * 86_400_000)),
+    pattern: Some(quantity::SPAN_PATTERN),
+};
+
 /// Processor time.
 pub(super) static CPU: Rule = Rule {
     expected: "a number of cores from 0.01 to 1024, such as 1.5",

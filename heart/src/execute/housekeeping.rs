@@ -5,7 +5,6 @@ use std::ffi::OsStr;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use common::assignment::{Assignment, REPLACED_FILES};
 use common::digest::Digest;
@@ -17,7 +16,7 @@ use crate::fetch::Packages;
 use crate::local::Event;
 
 impl Executor {
-    /// Removes old logs, the files of deleted applications and services, trees without instances, and packages that
+    /// Removes the logs and files of deleted applications and services, trees without instances, and packages that
     /// are not in `needed`. Then makes sure that the directories of `instances` are on disk.
     pub(crate) fn begin_housekeeping(
         &self,
@@ -35,8 +34,8 @@ impl Executor {
             let is_due = !instances.is_empty();
             let kept_logs = executor.directories.kept_logs();
             let done = tokio::task::spawn_blocking(move || {
-                if let Err(error) = kept_logs.tidy(&deleted, SystemTime::now()) {
-                    tracing::warn!(%error, "could not delete old logs of removed instances");
+                if let Err(error) = kept_logs.tidy(&deleted) {
+                    tracing::warn!(%error, "could not remove the logs of a deleted application");
                 }
                 for application in &deleted {
                     let directories = &shared.directories;

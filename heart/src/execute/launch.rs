@@ -24,7 +24,7 @@ use crate::runtime::{NodeRuntime, Start};
 use crate::sandbox::{DataDirectories, KeptMounts, Mount, PM, Priority, Sandbox, SandboxInputs};
 use crate::script::{STARTUP_LIMIT, Scripts};
 use crate::shared_directories;
-use crate::shim::{Lease, LogLimits, ProcessRecord, Secrets, Specification, Streams};
+use crate::shim::{Lease, ProcessRecord, Secrets, Specification, Streams};
 
 use super::supervise::{Stage, Supervision};
 
@@ -161,6 +161,9 @@ impl Shared {
         let user = self.owner(assigned.home.as_deref(), &assigned.subject)?;
         shared_directories::check(&assigned.shared_directories, user).await?;
         let mut prepared = self.prepare(&launch)?;
+        if launch.one_off.is_none() {
+            crate::instance_logs::describe(&self.directories, assigned);
+        }
         let kept = self.prepare_kept(&launch, &prepared.directory).await?;
         if let Some(sandbox) = &mut prepared.sandbox {
             sandbox.kept = kept;
@@ -302,6 +305,7 @@ impl Shared {
             home: self.planner.home(assigned.home.as_deref()),
             directory,
             instance: assigned.id,
+            log_limits: assigned.logs.unwrap_or_default().into(),
             run: format!("{}.{}", assigned.id, launch.run),
             cancelled: &launch.cancelled,
         };
@@ -337,7 +341,7 @@ impl PreparedLaunch {
             environment: self.environment.clone(),
             secrets: self.secrets.clone(),
             log_directory: self.directory.log(),
-            log_limits: LogLimits::default(),
+            log_limits: assigned.logs.unwrap_or_default().into(),
             limit: STARTUP_LIMIT,
             code: FailureCode::StartupFailed,
             lease: self.lease.clone(),
@@ -356,7 +360,7 @@ impl PreparedLaunch {
             stop_signal: assigned.stop.signal,
             grace: assigned.stop.grace,
             log_directory: self.directory.log(),
-            log_limits: LogLimits::default(),
+            log_limits: assigned.logs.unwrap_or_default().into(),
             lease: self.lease,
             sandbox: self.sandbox,
         }

@@ -397,6 +397,7 @@ pub(crate) fn instance(id: u64, package: PackageReference, command: &str) -> Ass
         standalone: false,
         exclusive: false,
         home: None,
+        logs: None,
         directories: Vec::new(),
         shared_directories: Vec::new(),
         keep: None,

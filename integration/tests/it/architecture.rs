@@ -63,14 +63,7 @@ const EDGES: [(&str, &[&str]); 13] = [
     ),
     (
         "integration",
-        &[
-            "common",
-            "heart",
-            "logs",
-            "pacemaker",
-            "pacemaker-client",
-            "router",
-        ],
+        &["common", "heart", "pacemaker", "pacemaker-client", "router"],
     ),
 ];
 

@@ -38,7 +38,7 @@ pub use crate::endpoints::{Input, ResponseForm};
 pub use crate::error::Error;
 pub use crate::gate::Gate;
 pub use crate::join::{JoinError, fetch_authority, join};
-pub use crate::logs::{LogChunk, LogPosition};
+pub use crate::logs::{LogChunk, LogEntries, LogPosition, log_entries};
 pub use crate::nodes::Acknowledgement;
 pub use crate::packages::Stored;
 pub use crate::parts::parts_of;

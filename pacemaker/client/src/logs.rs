@@ -1,13 +1,45 @@
-//! Reads and appends to logs by byte offset.
+//! Reads and appends to logs by byte offset, and searches them.
+
+use std::io;
+use std::time::Duration;
 
 use bytes::Bytes;
+use common::api::logs::{CLIENT_TIMES_MAX, LOG_TIMES, LogEntry, LogSearch, LogTimes, SEARCH};
 use common::api::{InstanceLogQuery, LOG_END, LOG_OFFSET, instances, jobs};
-use common::id::{InstanceId, JobId};
-use reqwest::{Method, StatusCode};
+use common::id::{ApplicationId, InstanceId, JobId};
+use futures_util::stream::{self, BoxStream};
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
+use reqwest::{Method, Response, StatusCode};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _};
+use tokio_util::io::StreamReader;
 
 use crate::Client;
 use crate::error::Error;
 use crate::transport::{ANSWER_TIMEOUT, RetryPolicy, WATCH_TIMEOUT, accept};
+
+/// How long the result of a search may be read: it may be large, and wait for a person at a pager.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+/// The longest entry: a line that is not split, with every byte escaped.
+const ENTRY_MAX_BYTES: u64 = 2 << 20;
+
+/// The result of a search, as it arrives.
+pub type LogEntries = BoxStream<'static, io::Result<LogEntry>>;
+
+/// Reads the body of the response to a search.
+pub fn log_entries(body: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> LogEntries {
+    let entries = stream::try_unfold(StreamReader::new(body.boxed()), |mut reader| async move {
+        let mut line = Vec::new();
+        let mut limited = (&mut reader).take(ENTRY_MAX_BYTES);
+        if limited.read_until(b'\n', &mut line).await? == 0 {
+            return Ok(None);
+        }
+        // Nearly all entries are lines, and reading those directly is several times faster.
+        let entry = serde_json::from_slice(&line).map(LogEntry::Line);
+        let entry = entry.or_else(|_| serde_json::from_slice(&line))?;
+        Ok(Some((entry, reader)))
+    });
+    entries.boxed()
+}
 
 /// A piece of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +50,32 @@ pub struct LogChunk {
     pub next_offset: u64,
     /// True if the log is complete and has been read to its end.
     pub is_end: bool,
+    /// The times of its lines; none for jobs and crons, and from older nodes.
+    pub times: LogTimes,
+}
+
+impl LogChunk {
+    /// Reads a successful response to a request for a log from this position.
+    ///
+    /// # Errors
+    /// If the response breaks off.
+    pub async fn read(response: Response, position: LogPosition) -> reqwest::Result<Self> {
+        let header = |name| response.headers().get(name)?.to_str().ok();
+        let told = header_number(&response, LOG_OFFSET);
+        let is_end = header(LOG_END) == Some("true");
+        let times = LogTimes::parse(header(LOG_TIMES).unwrap_or_default());
+        let bytes = response.bytes().await?;
+        let fallback = match position {
+            LogPosition::After(offset) => offset + bytes.len() as u64,
+            LogPosition::LastLines(_) => bytes.len() as u64,
+        };
+        Ok(Self {
+            next_offset: told.unwrap_or(fallback),
+            is_end,
+            times,
+            bytes,
+        })
+    }
 }
 
 /// The position from which to read a log.
@@ -54,6 +112,32 @@ impl Client {
         let path = instances::LOG.path_to(&instance);
         self.read_log(instances::LOG.action, &path, position, follow)
             .await
+    }
+
+    /// Searches the logs of an application.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn search_logs(
+        &self,
+        application: ApplicationId,
+        search: &LogSearch,
+    ) -> Result<LogEntries, Error> {
+        let path = SEARCH.path_to(&application);
+        let build =
+            |request: reqwest::RequestBuilder| request.query(search).timeout(SEARCH_TIMEOUT);
+        let response = self
+            .transport
+            .send(
+                SEARCH.action,
+                Method::GET,
+                &path,
+                RetryPolicy::OneRound,
+                build,
+            )
+            .await?;
+        let body = accept(SEARCH.action, response).await?.bytes_stream();
+        Ok(log_entries(body.map_err(io::Error::other)))
     }
 
     /// Appends to a job's log at `offset`, and returns its new length.
@@ -120,31 +204,19 @@ impl Client {
                 Method::GET,
                 path,
                 RetryPolicy::OneRound,
-                |request| request.query(&query).timeout(WATCH_TIMEOUT),
+                |request| {
+                    request
+                        .query(&query)
+                        .header(LOG_TIMES, CLIENT_TIMES_MAX)
+                        .timeout(WATCH_TIMEOUT)
+                },
             )
             .await?;
-        let response = accept(action, response).await?;
-        let told = header_number(&response, LOG_OFFSET);
-        let is_end = response
-            .headers()
-            .get(LOG_END)
-            .is_some_and(|value| value == "true");
-        let bytes = response
-            .bytes()
-            .await
-            .map_err(|source| Error::Answer { action, source })?;
-        let fallback = match position {
-            LogPosition::After(offset) => offset + bytes.len() as u64,
-            LogPosition::LastLines(_) => bytes.len() as u64,
-        };
-        Ok(LogChunk {
-            next_offset: told.unwrap_or(fallback),
-            is_end,
-            bytes,
-        })
+        let chunk = LogChunk::read(accept(action, response).await?, position).await;
+        chunk.map_err(|source| Error::Answer { action, source })
     }
 }
 
-fn header_number(response: &reqwest::Response, name: &str) -> Option<u64> {
+fn header_number(response: &Response, name: &str) -> Option<u64> {
     response.headers().get(name)?.to_str().ok()?.parse().ok()
 }

@@ -129,16 +129,60 @@ function listen(url, events) {
   open();
 }
 
+// "2026-12-22T14:05:30.120" in the browser's time zone.
+function localTime(milliseconds) {
+  const at = new Date(Number(milliseconds));
+  return new Date(at - at.getTimezoneOffset() * 60000).toISOString().slice(0, -1);
+}
+
+function tellLineTimes(within) {
+  for (const link of within.querySelectorAll("[data-time]")) {
+    link.textContent = localTime(link.dataset.time).replace("T", " ");
+  }
+}
+
+// Shows the newest lines of a log, or the one that the address names.
+function showLog(log) {
+  tellLineTimes(log);
+  const linked = document.getElementById(location.hash.slice(1));
+  if (log.contains(linked)) linked.scrollIntoView({ block: "center" });
+  else log.scrollTop = log.scrollHeight;
+}
+
+// The field shows local time, and the server gets it with a time zone.
+function convertUntil(field) {
+  if (field.dataset.until) field.value = localTime(field.dataset.until).slice(0, -4);
+  field.form.addEventListener("formdata", ({ formData }) => {
+    if (field.value) formData.set("until", new Date(field.value).toISOString());
+  });
+}
+
 function follow(log) {
   const empty = log.parentElement.querySelector(".empty");
-  log.scrollTop = log.scrollHeight;
+  const pause = document.querySelector("[data-pause]");
+  // New lines wait here during a pause.
+  const waiting = document.createElement("template").content;
+  let isPaused = false;
+  const showWaiting = () => {
+    while (waiting.childElementCount > LINES_KEPT) waiting.firstElementChild.remove();
+    if (pause) pause.textContent = isPaused ? `Resume (${waiting.childElementCount} new)` : "Pause";
+    if (isPaused || waiting.childElementCount === 0) return;
+    const isAtEnd = log.scrollHeight - log.scrollTop - log.clientHeight < 40;
+    log.append(waiting);
+    while (log.childElementCount > LINES_KEPT) log.firstElementChild.remove();
+    empty.hidden = true;
+    if (isAtEnd) log.scrollTop = log.scrollHeight;
+  };
+  if (pause) {
+    pause.hidden = false;
+    pause.addEventListener("click", () => { isPaused = !isPaused; showWaiting(); });
+  }
   listen(log.dataset.follow, {
     lines(markup) {
-      const isAtEnd = log.scrollHeight - log.scrollTop - log.clientHeight < 40;
-      log.insertAdjacentHTML("beforeend", markup);
-      while (log.childElementCount > LINES_KEPT) log.firstElementChild.remove();
-      empty.hidden = true;
-      if (isAtEnd) log.scrollTop = log.scrollHeight;
+      const arrived = Object.assign(document.createElement("template"), { innerHTML: markup }).content;
+      tellLineTimes(arrived);
+      waiting.append(arrived);
+      showWaiting();
     },
     end(_, close) {
       close();
@@ -277,4 +321,6 @@ if (invitation && location.hash.length > 1) {
 if (document.querySelector("main[data-live]")) {
   listen(location.pathname + location.search, { part: replace });
 }
+for (const log of document.querySelectorAll(".log-frame .log")) showLog(log);
+for (const field of document.querySelectorAll(".search [name=until]")) convertUntil(field);
 for (const log of document.querySelectorAll("[data-follow]")) follow(log);

@@ -12,16 +12,20 @@ use axum::body::{Body, to_bytes};
 use axum::extract::{ConnectInfo, FromRequestParts, Request};
 use axum::response::Response;
 use bytes::Bytes;
+use common::api::logs::{LOG_TIMES, LogSearch, LogTimes, SEARCH, TIMES_MAX};
 use common::api::{
     Endpoint, Form, Json, LOG_END, LOG_OFFSET, Names, NoQuery, Problem, STALE, Text, Watch,
     WatchQuery,
 };
+use common::id::ApplicationId;
+use futures_util::TryStreamExt as _;
 use http::header::{
     ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HeaderMap, HeaderValue,
     TRANSFER_ENCODING,
 };
 use http::request::Parts;
 use http::{Extensions, StatusCode};
+use pacemaker_client::{LogEntries, log_entries};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
@@ -125,13 +129,14 @@ impl<T: DeserializeOwned> ReadableResponse for Json<T> {
 }
 
 /// A piece of a log.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Piece {
     pub(crate) bytes: Bytes,
     /// The offset of the next piece.
     pub(crate) next: u64,
     /// True if the log has ended.
     pub(crate) is_end: bool,
+    pub(crate) times: LogTimes,
 }
 
 impl FromRequestParts<Arc<Console>> for Visitor {
@@ -279,7 +284,25 @@ impl Visitor {
         names: &P,
         body: Body,
     ) -> PageResult<Body> {
-        let request = self.request(endpoint, names, &NoQuery {}, body)?;
+        self.open(self.request(endpoint, names, &NoQuery {}, body)?)
+            .await
+    }
+
+    /// Searches the logs of an application.
+    pub(crate) async fn search_logs(
+        &self,
+        id: ApplicationId,
+        search: &LogSearch,
+    ) -> PageResult<LogEntries> {
+        let body = self
+            .open(self.request(&SEARCH, &id, search, Body::empty())?)
+            .await?;
+        Ok(log_entries(
+            body.into_data_stream().map_err(std::io::Error::other),
+        ))
+    }
+
+    async fn open(&self, request: Request) -> PageResult<Body> {
         let answer = self.send(request).await;
         if answer.status().is_success() {
             return Ok(answer.into_body());
@@ -303,7 +326,8 @@ impl Visitor {
         names: P,
         query: &Q,
     ) -> PageResult<Piece> {
-        let request = self.request(endpoint, &names, query, Body::empty())?;
+        let mut request = self.request(endpoint, &names, query, Body::empty())?;
+        request.headers_mut().insert(LOG_TIMES, TIMES_MAX.into());
         let (headers, bytes) = self.ask(request).await?;
         let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
         Ok(Piece {
@@ -311,6 +335,7 @@ impl Visitor {
                 .and_then(|offset| offset.parse().ok())
                 .unwrap_or(0),
             is_end: header(LOG_END) == Some("true"),
+            times: LogTimes::parse(header(LOG_TIMES).unwrap_or_default()),
             bytes,
         })
     }

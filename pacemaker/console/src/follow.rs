@@ -9,7 +9,7 @@ use axum::response::Response;
 use axum::response::sse::Event;
 use common::api::applications::VIEW;
 use common::api::{ApplicationView, NoQuery, WatchQuery, jobs};
-use common::id::{ApplicationId, InstanceId, InstanceTypeName, JobId};
+use common::id::{ApplicationId, InstanceId, JobId};
 use host::Backoff;
 use http::HeaderMap;
 use maud::Markup;
@@ -19,6 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use crate::api_calls::{Piece, Visitor};
+use crate::instance_lines::{self, InstanceLines, Source};
 use crate::live;
 use crate::output::Lines;
 use crate::tails::{Log, Reader};
@@ -59,19 +60,18 @@ pub(crate) struct Filter {
     /// Text that lines must contain, ignoring case.
     #[serde(default)]
     pub(crate) q: String,
-}
-
-/// An instance whose log is shown.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Source {
-    pub(crate) instance: InstanceId,
-    pub(crate) instance_type: InstanceTypeName,
-}
-
-impl Source {
-    pub(crate) fn label(&self) -> String {
-        format!("{}.{}", self.instance_type, self.instance)
-    }
+    /// `requests` for the routers' logs; empty for the output of instances.
+    #[serde(default)]
+    pub(crate) show: String,
+    /// The time at which the lines end; empty to follow new ones.
+    #[serde(default)]
+    pub(crate) until: String,
+    /// The time of a linked line, to show the lines around it.
+    #[serde(default)]
+    pub(crate) at: String,
+    /// The ID of a request, to show the lines around it.
+    #[serde(default)]
+    pub(crate) request: String,
 }
 
 /// The instances whose logs to show. With `is_every`, all whose logs are kept; otherwise those of the current version
@@ -100,10 +100,10 @@ pub(crate) fn sources(view: &ApplicationView, is_every: bool) -> Vec<Source> {
 }
 
 impl Filter {
-    /// The selected instances; a search covers all whose logs are kept.
+    /// The selected instances.
     pub(crate) fn sources(&self, view: &ApplicationView) -> Vec<Source> {
         let is_named = !self.instance.is_empty();
-        let all = sources(view, is_named || !self.q.is_empty()).into_iter();
+        let all = sources(view, is_named).into_iter();
         all.filter(|one| !is_named || one.instance.to_string() == self.instance)
             .filter(|one| {
                 let name = &self.instance_type;
@@ -155,7 +155,7 @@ pub(crate) fn job(visitor: Visitor, id: JobId, offset: u64) -> Response {
 
 async fn follow_job(visitor: Visitor, id: JobId, offset: u64, sender: &mpsc::Sender<Event>) {
     let mut reader = Reader::new(visitor.clone(), Log::Job(id), offset);
-    let mut lines = Lines::new(None, None);
+    let mut lines = Lines::default();
     let mut next = Instant::now() + LOOK_INTERVAL;
     loop {
         let read = tokio::select! {
@@ -225,7 +225,7 @@ struct LogFollower {
     visitor: Visitor,
     filter: Filter,
     positions: Positions,
-    lines: BTreeMap<InstanceId, Lines>,
+    lines: BTreeMap<InstanceId, InstanceLines>,
 }
 
 impl LogFollower {
@@ -270,8 +270,7 @@ impl LogFollower {
             if self.lines.contains_key(&instance) {
                 continue;
             }
-            let wanted = Some(self.filter.q.as_str()).filter(|wanted| !wanted.is_empty());
-            let lines = Lines::new(Some(source.label()), wanted);
+            let lines = InstanceLines::new(source, &self.filter.q);
             self.lines.insert(instance, lines);
             let offset = *self.positions.0.entry(instance).or_default();
             let reader = Reader::new(self.visitor.clone(), Log::Instance(instance), offset);
@@ -289,11 +288,8 @@ impl LogFollower {
         let Some(lines) = self.lines.get_mut(&instance) else {
             return true;
         };
-        let mut shown = lines.push(&piece.bytes);
-        if piece.is_end {
-            shown.extend(lines.finish());
-        }
-        let until = piece.next.saturating_sub(lines.waiting());
+        let (lines, until) = lines.push(piece);
+        let shown: Vec<_> = lines.iter().map(instance_lines::show).collect();
         self.positions.0.insert(instance, until);
         send(sender, &shown, &self.positions.write()).await
     }

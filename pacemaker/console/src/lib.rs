@@ -13,6 +13,7 @@ mod assets;
 mod follow;
 mod graph;
 mod guard;
+mod instance_lines;
 mod labels;
 mod live;
 mod output;

@@ -1,75 +1,43 @@
 //! Converts the output of programs to lines of a page: removes terminal colors, and escapes everything else.
 
 use anstream::adapter::strip_str;
+use common::api::logs::LogTimes;
+use common::log_lines::{LineSplitter, RawLine};
 use maud::{Markup, html};
-
-/// The longest line to wait for, in bytes; a longer one is shown in pieces.
-const LINE_MAX_BYTES: usize = 16 * 1024;
 
 /// The number of lines that the box of a failure shows.
 const LAST_LINES: usize = 10;
 
-/// Splits a stream of bytes into lines.
-#[derive(Debug)]
-pub(crate) struct Lines {
-    /// The label of each line, if the page shows several logs.
-    label: Option<String>,
-    /// Text that lines must contain, in lower case.
-    wanted: Option<String>,
-    partial: Vec<u8>,
-}
+/// Splits the output of a job or cron into lines.
+#[derive(Debug, Default)]
+pub(crate) struct Lines(LineSplitter);
 
 impl Lines {
-    pub(crate) fn new(label: Option<String>, wanted: Option<&str>) -> Self {
-        Self {
-            label,
-            wanted: wanted.map(str::to_lowercase),
-            partial: Vec::new(),
-        }
-    }
-
     /// Adds bytes, and returns the lines that are complete.
     pub(crate) fn push(&mut self, bytes: &[u8]) -> Vec<Markup> {
-        self.partial.extend_from_slice(bytes);
-        let end = match self.partial.iter().rposition(|byte| *byte == b'\n') {
-            Some(end) => end + 1,
-            None if self.partial.len() > LINE_MAX_BYTES => self.partial.len(),
-            None => return Vec::new(),
-        };
-        let whole: Vec<u8> = self.partial.drain(..end).collect();
-        self.show(&whole)
+        let lines = self.0.push(bytes, 0, &LogTimes::default());
+        lines.iter().map(show).collect()
     }
 
     /// The number of bytes in the incomplete last line.
-    pub(crate) fn waiting(&self) -> u64 {
-        u64::try_from(self.partial.len()).unwrap_or(0)
+    pub(crate) const fn waiting(&self) -> u64 {
+        self.0.waiting() as u64
     }
 
     /// The incomplete last line, once the log has ended.
     pub(crate) fn finish(&mut self) -> Vec<Markup> {
-        let rest = std::mem::take(&mut self.partial);
-        self.show(&rest)
-    }
-
-    fn show(&self, bytes: &[u8]) -> Vec<Markup> {
-        let text = String::from_utf8_lossy(bytes);
-        let lines = text.lines().map(readable);
-        let lines = lines.filter(|line| {
-            let wanted = self.wanted.as_ref();
-            wanted.is_none_or(|wanted| line.to_lowercase().contains(wanted))
-        });
-        lines.map(|line| self.line(&line)).collect()
-    }
-
-    fn line(&self, line: &str) -> Markup {
-        html! { div { @if let Some(label) = &self.label { span .from { (label) } } (line) "\n" } }
+        self.0.take_partial().iter().map(show).collect()
     }
 }
 
+fn show(line: &RawLine) -> Markup {
+    html! { div { (readable(&String::from_utf8_lossy(&line.bytes))) "\n" } }
+}
+
 /// The text that a terminal would show.
-fn readable(line: &str) -> String {
+pub(crate) fn readable(line: &str) -> String {
     let plain = strip_str(line).to_string();
-    let last = plain.trim_end_matches('\r').rsplit('\r').next();
+    let last = plain.trim_end_matches(['\r', '\n']).rsplit('\r').next();
     let shown = last.unwrap_or_default().chars();
     let is_shown = |letter: &char| *letter == '\t' || !letter.is_control();
     shown.filter(is_shown).collect()
@@ -111,7 +79,7 @@ mod tests {
 
     #[test]
     fn output_is_text_in_pages() {
-        let mut lines = Lines::new(Some("web.7".to_owned()), None);
+        let mut lines = Lines::default();
 
         assert!(lines.push(b"<script>alert(1)").is_empty());
         let shown = text(&lines.push(b"</script>\n\x1b[31mred\x1b[0m\n10%\r100%\r\nrest"));
@@ -120,17 +88,8 @@ mod tests {
             shown.contains("&lt;script&gt;alert(1)&lt;/script&gt;"),
             "{shown}"
         );
-        assert!(shown.contains("</span>red\n"), "{shown}");
-        assert!(shown.contains("</span>100%\n"), "{shown}");
+        assert!(shown.contains("<div>red\n"), "{shown}");
+        assert!(shown.contains("<div>100%\n"), "{shown}");
         assert!(text(&lines.finish()).contains("rest"));
-    }
-
-    #[test]
-    fn lines_are_found_in_any_case() {
-        let mut lines = Lines::new(None, Some("Error"));
-
-        let shown = lines.push(b"all is well\nan ERROR occurred\n");
-
-        assert_eq!(shown.len(), 1);
     }
 }

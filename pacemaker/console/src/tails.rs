@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
 use common::api::{InstanceLogQuery, JobLogQuery, instances, jobs};
 use common::id::{InstanceId, JobId};
 use tokio::sync::broadcast;
@@ -122,12 +121,9 @@ impl Reader {
                 }
                 Err(_) => {
                     self.shared = None;
-                    let bytes = Bytes::new();
-                    let (next, is_end) = (self.offset, false);
                     return Ok(Piece {
-                        bytes,
-                        next,
-                        is_end,
+                        next: self.offset,
+                        ..Piece::default()
                     });
                 }
             }

@@ -405,6 +405,7 @@ fn version(number: u64, quantity: u32) -> VersionSpec {
     VersionSpec {
         application: ApplicationName::parse(&format!("application-{number}")).unwrap(),
         home: None,
+        logs: None,
         keep: Vec::new(),
         prepare: None,
         release: None,

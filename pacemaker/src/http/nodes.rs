@@ -11,6 +11,7 @@ use axum::body::Body;
 use axum::extract::{RawQuery, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
+use common::api::logs::LOG_TIMES;
 use common::api::nodes::{API_PROXY_KEY, ASSIGNMENT, LIST, REGISTER};
 use common::api::{
     LOG_END, LOG_OFFSET, NoQuery, NodeEntry, NodeRegistered, WATCH_SECONDS, WatchQuery, instances,
@@ -137,18 +138,19 @@ async fn instance_log(
     State(api): State<Arc<Api>>,
     Path(instance): Path<InstanceId>,
     RawQuery(query): RawQuery,
+    mut asked: HeaderMap,
 ) -> ApiResult<Response> {
     let node = api.replica.read(|state| {
         let node = state.log_node(instance).ok_or_else(|| {
             Failure::not_found(
                 "instance_not_found",
-                format!("There is no instance {instance}, or its log was deleted; `pm status APP` lists the instances."),
+                format!("There is no instance {instance}, or it was removed long ago; `pm status APP` lists the instances, and `pm logs APP --since 1d` finds older logs."),
             )
         })?;
         state.node(node).cloned().ok_or_else(|| {
             Failure::not_found(
                 "node_gone",
-                format!("Instance {instance} was on node {node}, which has left the cluster, and its log with it."),
+                format!("Instance {instance} was on node {node}, which has left the cluster; `pm logs APP --instance {instance} --since 1d` reads the copy of its log."),
             )
         })
     })?;
@@ -157,11 +159,14 @@ async fn instance_log(
     let request = api
         .nodes
         .get(&node, &format!("{path}?{}", query.unwrap_or_default()));
-    let request = request
+    let mut request = request
         .map_err(|reason| {
             Failure::internal("making a client for a node", &std::io::Error::other(reason))
         })?
         .timeout(HEART_PATIENCE);
+    if let Some(most) = asked.remove(LOG_TIMES) {
+        request = request.header(LOG_TIMES, most);
+    }
     let answer = request
         .send()
         .await
@@ -190,7 +195,7 @@ async fn instance_log(
             ),
         ));
     }
-    let headers: Vec<_> = [CONTENT_TYPE.as_str(), LOG_OFFSET, LOG_END]
+    let headers: Vec<_> = [CONTENT_TYPE.as_str(), LOG_OFFSET, LOG_END, LOG_TIMES]
         .into_iter()
         .filter_map(|name| {
             Some((

@@ -3,6 +3,7 @@
 //! Only pacemakers may use them, so they are declared here and not in [`common::api`].
 
 use axum::routing::{get, head, post, put};
+use common::api::logs::NodeLogSearch;
 use common::api::packages::{ABSENT, PARTIAL, UPLOAD_HEADERS, UPLOAD_REPLIES};
 use common::api::{Access, Endpoint, Json, NoQuery, Octets, Text};
 use common::digest::Digest;
@@ -12,8 +13,10 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::http::endpoint::{Route, raw};
-use crate::http::{crons, jobs, packages};
-use crate::peers::{REPLICA_CRON_LOG, REPLICA_JOB_LOG, REPLICA_PACKAGE, REPLICA_PACKAGES};
+use crate::http::{crons, jobs, log_search, packages};
+use crate::peers::{
+    REPLICA_CRON_LOG, REPLICA_JOB_LOG, REPLICA_LOG_SEARCH, REPLICA_PACKAGE, REPLICA_PACKAGES,
+};
 
 const PACEMAKERS: Access = Access::Roles(&[Role::Pacemaker]);
 
@@ -74,6 +77,14 @@ const CRON_LOG: Endpoint<RunId, common::api::crons::RunLogQuery, (), Text> = End
 )
 .access(PACEMAKERS);
 
+const LOG_SEARCH: Endpoint<(), NoQuery, Json<NodeLogSearch>, Text> = Endpoint::post(
+    REPLICA_LOG_SEARCH,
+    "search the copies of logs",
+    "Between pacemakers: search this pacemaker's copies of the logs of instances",
+)
+.access(PACEMAKERS)
+.waits();
+
 /// The part of a copy to read.
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct CopyQuery {
@@ -102,6 +113,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         raw(&UPLOAD, put(packages::replica_upload)),
         raw(&JOB_LOG, get(jobs::read_replica_log)),
         raw(&PUT_JOB_LOG, post(jobs::put_replica_log)),
+        raw(&LOG_SEARCH, post(log_search::search_copies)),
         raw(&CRON_LOG, get(crons::read_replica_log)),
     ]
 }

@@ -4,12 +4,14 @@
 //! response is 200 while this router serves requests and should receive more. An application whose hostname was
 //! requested gets the request like any other.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use http::header::{CONNECTION, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue, Method, Response, StatusCode, Uri};
 
 use crate::http::body::ResponseBody;
+use crate::http::headers::REQUEST_ID;
 use crate::http::refusal::Refusal;
 
 /// Contains the code of an error that the router generated.
@@ -43,17 +45,25 @@ pub(crate) fn health(is_inviting: bool) -> Response<ResponseBody> {
 }
 
 /// The response to a refused request, with an explanation as its body. `answer_limit` is the application's timeout, if
-/// the request reached one.
-pub(crate) fn refuse(refusal: Refusal, answer_limit: Option<Duration>) -> Response<ResponseBody> {
-    let body = match (refusal, answer_limit) {
-        (Refusal::BackendTimeout, Some(limit)) => ResponseBody::text(format!(
+/// the request reached one. With `request_id`, visitors can tell its developers which request failed.
+pub(crate) fn refuse(
+    refusal: Refusal,
+    answer_limit: Option<Duration>,
+    request_id: Option<&HeaderValue>,
+) -> Response<ResponseBody> {
+    let sentence = match (refusal, answer_limit) {
+        (Refusal::BackendTimeout, Some(limit)) => Cow::Owned(format!(
             "The application did not start to respond within {} seconds. To change this limit, set \
              `timeouts: {{answer: …}}` for this instance type in manifest.yml.",
             limit.as_secs_f64()
         )),
-        _ => ResponseBody::text(refusal.sentence()),
+        _ => Cow::Borrowed(refusal.sentence()),
     };
-    let mut response = Response::new(body);
+    let body = match request_id.and_then(|id| id.to_str().ok()) {
+        Some(id) => format!("{}\n\nRequest ID: {id}\n", sentence.trim_end()),
+        None => sentence.into_owned(),
+    };
+    let mut response = Response::new(ResponseBody::text(body));
     *response.status_mut() = refusal.status();
     let headers = response.headers_mut();
     headers.insert(ROUTER_ERROR, HeaderValue::from_static(refusal.code()));
@@ -61,6 +71,9 @@ pub(crate) fn refuse(refusal: Refusal, answer_limit: Option<Duration>) -> Respon
         CONTENT_TYPE,
         HeaderValue::from_static("text/plain; charset=utf-8"),
     );
+    if let Some(id) = request_id {
+        headers.insert(REQUEST_ID, id.clone());
+    }
     if refusal.closes() {
         headers.insert(CONNECTION, HeaderValue::from_static("close"));
     }

@@ -100,7 +100,7 @@ pub(crate) fn serve(
                 record.refused(refusal);
                 drop(prepared);
                 stop_reading(&record).await;
-                answer::refuse(refusal, limit)
+                answer::refuse(refusal, limit, record.searchable_id())
             }
         };
         Ok(give(&client, http2_bodies, record, response))

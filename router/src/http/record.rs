@@ -123,6 +123,13 @@ impl Record {
         }
     }
 
+    /// The ID by which users can find this request: none without an access log, or without an application.
+    pub(crate) fn searchable_id(&self) -> Option<&HeaderValue> {
+        let has_application = self.in_flight.is_some() || self.statistics.is_some();
+        let head = self.head.as_ref().filter(|_| has_application)?;
+        head.request_id.as_ref()
+    }
+
     pub(crate) fn set_upload(&mut self, upload: Rc<Upload>) {
         self.upload = Some(upload);
     }

@@ -6,6 +6,7 @@
 
 mod file;
 mod line;
+mod search;
 
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
@@ -16,7 +17,9 @@ use std::time::{Duration, Instant};
 
 use self::file::LogFile;
 pub(crate) use self::line::Line;
+pub(crate) use self::search::search;
 
+const FILE_NAME: &str = "access.log";
 /// Batches that wait for the writer: a second at full speed, about 16 MB.
 const QUEUE_PIECES: usize = 256;
 /// A batch is sent when it reaches this size.
@@ -52,7 +55,7 @@ pub struct OpenError {
 impl AccessLog {
     /// Opens the log in `directory` and starts its writer, which runs until [`end`](Self::end).
     pub(crate) fn open(directory: &Path) -> Result<(Self, std::thread::JoinHandle<()>), OpenError> {
-        let path = directory.join("access.log");
+        let path = directory.join(FILE_NAME);
         let failed = |source| OpenError {
             path: path.clone(),
             source,

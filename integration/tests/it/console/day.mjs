@@ -66,6 +66,23 @@ await tell(modules, pictures, async (open) => {
   await press(page, "Search");
   await page.locator(".log div", { hasText: "the shop is open" }).waitFor();
   assert.equal(await page.locator(".log div", { hasText: "no till" }).count(), 0);
+  const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name: "Download" }).click()]);
+  assert.match(Buffer.concat(await (await download.createReadStream()).toArray()).toString(), /^20\S+Z web\.\d+ \| the shop is open\n$/);
+  await page.locator(".log .at").first().click();
+  await page.locator(".log :target", { hasText: "the shop is open" }).waitFor();
+  await page.locator(".log div", { hasText: "no till" }).first().waitFor();
+  await page.getByRole("link", { name: "Newest lines" }).click();
+  await press(page, "Pause");
+  const shownLines = await page.locator(".log div").count();
+  await front.reload();
+  await page.getByRole("button", { name: /Resume \([1-9]/ }).waitFor();
+  assert.equal(await page.locator(".log div").count(), shownLines);
+  await page.getByRole("button", { name: "Resume" }).click();
+  await page.locator(".log div").nth(shownLines).waitFor();
+  await page.getByLabel("Log", { exact: true }).selectOption("requests");
+  await page.locator(".log div", { hasText: "status=200" }).first().locator(".at").click();
+  await page.waitForURL(/request=/);
+  await page.locator(".log div", { hasText: '"GET / HTTP' }).first().waitFor();
   // A release that does not come up changes nothing.
   await page.getByRole("link", { name: "Settings" }).click();
   await page.getByText("No variables yet").waitFor();

@@ -89,7 +89,7 @@ async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
 /// The output so far, and the offset at which it continues. Updates of an open page leave it out, because another
 /// stream has it.
 async fn first_output(visitor: &Visitor, id: JobId) -> (Vec<Markup>, u64) {
-    let mut lines = Lines::new(None, None);
+    let mut lines = Lines::default();
     let mut shown = Vec::new();
     let mut offset = 0;
     let mut size = 0;

@@ -14,6 +14,7 @@ pub(super) fn needs_of_version(spec: &VersionSpec) -> Option<Feature> {
         application: _,
         home,
         keep,
+        logs,
         prepare: _,
         release,
         instance_types,
@@ -35,6 +36,7 @@ pub(super) fn needs_of_version(spec: &VersionSpec) -> Option<Feature> {
     let of_version = of_version.map(|(is_used, what)| is_used.then_some(Feature::second(what)));
     let of_types = instance_types.iter().map(needs_of_instance_type);
     let of_keep = (!keep.is_empty()).then_some(super::keep::KEEP);
+    let of_logs = logs.map(|_| Feature::third("`application.logs`"));
     let of_services = services.iter().map(|service| {
         (!service.extensions.is_empty()).then_some(Feature::third("`extensions` of services"))
     });
@@ -42,7 +44,7 @@ pub(super) fn needs_of_version(spec: &VersionSpec) -> Option<Feature> {
         of_types
             .chain(of_services)
             .chain(of_version)
-            .chain([of_keep]),
+            .chain([of_keep, of_logs]),
     )
 }
 

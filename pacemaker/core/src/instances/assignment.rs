@@ -86,6 +86,7 @@ impl State {
             shared_directories: self.shared_directories(application, version),
             keep: application.keep_of(version),
             limits: spec.limits,
+            logs: version.spec.logs,
             health: spec.health.clone(),
             stop: spec.stop.clone(),
             start_timeout: spec.start_timeout,

@@ -91,6 +91,7 @@ impl State {
             standalone: true,
             exclusive: false,
             home: Some(HOME.to_owned()),
+            logs: None,
             directories: Vec::new(),
             shared_directories: Vec::new(),
             keep: None,

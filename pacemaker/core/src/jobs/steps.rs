@@ -309,6 +309,7 @@ mod tests {
         let mut spec = VersionSpec {
             application: ApplicationName::parse("shop").unwrap(),
             home: None,
+            logs: None,
             keep: Vec::new(),
             prepare: None,
             release: None,

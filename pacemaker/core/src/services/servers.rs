@@ -382,6 +382,7 @@ fn spec(server: &Server, name: ApplicationName) -> Result<VersionSpec, NameError
     Ok(VersionSpec {
         application: name,
         home: None,
+        logs: None,
         keep: Vec::new(),
         prepare: None,
         release: None,

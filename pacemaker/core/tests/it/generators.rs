@@ -90,6 +90,7 @@ pub(crate) fn version_spec(
     VersionSpec {
         application: ApplicationName::parse(application).unwrap(),
         home: None,
+        logs: None,
         keep: Vec::new(),
         prepare: None,
         release: None,

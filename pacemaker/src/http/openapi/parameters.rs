@@ -2,6 +2,7 @@
 //!
 //! A name means the same everywhere in the API, so its type is defined only once, here.
 
+use common::api::logs::LOG_TIMES;
 use common::api::{
     DRAINING, IDEMPOTENCY_KEY, LOG_END, LOG_OFFSET, STALE, UPLOAD_LENGTH, UPLOAD_OFFSET,
     VersionAction,
@@ -104,6 +105,11 @@ pub(super) fn told(name: &str) -> Value {
         LOG_OFFSET => (
             "The offset after the last byte of the log that was sent: where to continue.",
             number(),
+        ),
+        LOG_TIMES => (
+            "In the request: the most times that the response may have; it is cut to fit. In the response: \
+             `OFFSET:MILLISECONDS` pairs with commas, each relative to the one before, for the lines from that offset on.",
+            json!({ "type": "string" }),
         ),
         LOG_END => (
             "`true` if the log was sent to its end and will not grow; otherwise missing.",

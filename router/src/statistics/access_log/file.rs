@@ -2,7 +2,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// A file is rotated when it reaches this size.
 const FILE_MAX_BYTES: u64 = 64 * 1024 * 1024;
@@ -43,7 +43,7 @@ impl LogFile {
     }
 
     fn rotate(&mut self) -> std::io::Result<()> {
-        let aside = |number: u32| self.path.with_extension(format!("log.{number}"));
+        let aside = |number: u32| rotated(&self.path, number);
         for number in (1..FILES_KEPT).rev() {
             match std::fs::rename(aside(number), aside(number + 1)) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
@@ -65,6 +65,16 @@ impl LogFile {
             Err(_) => {}
         }
     }
+}
+
+fn rotated(path: &Path, number: u32) -> PathBuf {
+    path.with_extension(format!("log.{number}"))
+}
+
+/// The paths of the log and its predecessors, newest first. Not all may exist.
+pub(super) fn newest_first(path: &Path) -> impl Iterator<Item = PathBuf> {
+    let older = (1..=FILES_KEPT).map(|number| rotated(path, number));
+    std::iter::once(path.to_owned()).chain(older)
 }
 
 #[cfg(test)]

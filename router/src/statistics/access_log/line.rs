@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
-use common::id::{InstanceId, VersionNumber};
+use common::id::{ApplicationId, InstanceId, VersionNumber};
 use common::time::Timestamp;
 use http::{HeaderValue, Method, Uri};
 use serde::Serialize;
@@ -55,6 +55,9 @@ struct SerializedLine<'line> {
     workspace: Option<&'line str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     application: Option<&'line str>,
+    /// Searches use this, because a deleted application's name can be taken again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    application_id: Option<ApplicationId>,
     #[serde(skip_serializing_if = "Option::is_none")]
     instance_type: Option<&'line str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -146,6 +149,7 @@ impl Line<'_> {
             status: self.status,
             workspace: self.route.map(|labels| labels.workspace.as_str()),
             application: self.route.map(|labels| labels.application_name.as_str()),
+            application_id: self.route.map(|labels| labels.application),
             instance_type: self.route.map(|labels| labels.instance_type.as_str()),
             version: self.backend.map(|(_, version)| version),
             instance: self.backend.map(|(instance, _)| instance),

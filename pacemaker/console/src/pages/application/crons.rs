@@ -124,7 +124,7 @@ async fn show_run(
         visitor.log(&RUN_LOG, number, &whole),
     );
     let (shown, run) = (shown?, run?);
-    let mut lines = Lines::new(None, None);
+    let mut lines = Lines::default();
     let mut said = Vec::new();
     let unread = match log {
         Ok(log) => {

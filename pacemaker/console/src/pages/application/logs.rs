@@ -1,24 +1,29 @@
-//! The logs of an application, live and with a search.
+//! The logs of an application: live, with a search, and as a download.
+
+mod search;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Path, Query};
 use axum::response::Response;
 use axum::routing::get;
+use common::api::logs::LogLine;
 use common::api::{InstanceLogQuery, instances};
 use common::id::ApplicationId;
+use common::time::Span;
 use futures_util::future::join_all;
 use http::HeaderMap;
 use maud::{Markup, html};
 use tokio::time::timeout;
 
+use self::search::{FoundLines, time};
 use super::ApplicationPage;
 use crate::Console;
 use crate::api_calls::{PageResult, SOON, Visitor};
-use crate::follow::{self, Filter, Positions, Resume, Source};
-use crate::output::{Lines, viewer};
+use crate::follow::{self, Filter, Positions, Resume};
+use crate::instance_lines::{self, InstanceLines, Source};
+use crate::output::viewer;
 use crate::page::{Page, page, sentence};
 use crate::tails::TAIL;
 
@@ -27,16 +32,11 @@ const LINES_SHOWN: u32 = 200;
 /// … and of all instances together, unless that leaves too few for each.
 const LINES_OF_ALL: u32 = 2000;
 const LINES_MIN: u32 = 10;
-/// The maximum number of lines that a search returns.
-const FOUND_MAX: usize = 1000;
-/// How long a search waits for each piece of a log.
-const SEARCH_PATIENCE: Duration = Duration::from_secs(5);
-/// How much of each instance's log a search reads, in bytes.
-const SEARCH_MAX_BYTES: u64 = 64 * 1024 * 1024;
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/apps/{application}/logs", page(show))
+        .route("/apps/{application}/logs/download", get(search::download))
         .route("/apps/{application}/output", get(output))
 }
 
@@ -47,45 +47,102 @@ async fn show(visitor: Visitor, id: ApplicationId, filter: Filter) -> PageResult
         // New lines come through another stream.
         return Ok(page);
     }
-    let sources = filter.sources(&shown.view);
+    let is_live = search::is_live(&filter);
+    let sources = if is_live {
+        filter.sources(&shown.view)
+    } else {
+        Vec::new()
+    };
+    let is_search = !is_live || !filter.q.is_empty();
     let count = u32::try_from(sources.len().max(1)).unwrap_or(u32::MAX);
-    let tail = (LINES_OF_ALL / count).clamp(LINES_MIN, LINES_SHOWN);
+    // A search finds the past lines itself, up to where each log ends now.
+    let tail = if is_search {
+        0
+    } else {
+        (LINES_OF_ALL / count).clamp(LINES_MIN, LINES_SHOWN)
+    };
     let read = sources
         .iter()
-        .map(|source| first_lines(&visitor, source, &filter, tail));
-    let mut positions = Positions::default();
-    let mut lines = Vec::new();
-    let mut unread = Vec::new();
-    for (source, first) in sources.iter().zip(join_all(read).await) {
-        lines.extend(first.lines);
-        positions.0.insert(source.instance, first.offset);
-        if let Some(why) = first.unread {
-            unread.push(html! { (source.label()) ": " (why) });
-        }
+        .map(|source| last_lines(&visitor, source, tail));
+    let (mut found, mut positions) = (FoundLines::default(), Positions::default());
+    for (source, last) in sources.iter().zip(join_all(read).await) {
+        let (lines, offset) = last.unwrap_or_else(|why| {
+            found.warnings.push(format!("{}: {why}", source.label()));
+            (Vec::new(), TAIL)
+        });
+        found.lines.extend(lines);
+        positions.0.insert(source.instance, offset);
     }
+    if is_search {
+        found = search::find(&visitor, id, &filter).await?;
+        found.lines.retain(|line| {
+            let end = line
+                .instance
+                .and_then(|instance| positions.0.get(&instance));
+            end.is_none_or(|end| line.offset < Some(*end))
+        });
+    } else {
+        found.lines.sort_by_key(LogLine::position);
+    }
+    let url = link(
+        &shown.path("/output"),
+        &filter,
+        ("from", &positions.write()),
+    );
+    let empty = match (is_search, is_live) {
+        _ if !found.warnings.is_empty() => "",
+        (false, _) if sources.is_empty() => "No instances.",
+        (false, _) => "No output yet.",
+        (true, true) => "No matching lines yet. New ones will appear here.",
+        (true, false) => "No matching lines.",
+    };
+    let lines: Vec<_> = found.lines.iter().map(instance_lines::show).collect();
+    Ok(page
+        .still(fields(&shown, &filter))
+        .still(html! {
+            @if !found.warnings.is_empty() {
+                div .note { "Some logs cannot be read right now."
+                    ul { @for warning in &found.warnings { li { (sentence(warning)) } } } }
+            }
+            (tools(&shown, &filter, &found))
+        })
+        .still(viewer(&lines, is_live.then_some(&url), empty)))
+}
+
+/// A link that keeps the filter, with one more parameter.
+fn link(path: &str, filter: &Filter, more: (&str, &str)) -> String {
     let query = [
         ("instance", filter.instance.as_str()),
         ("type", filter.instance_type.as_str()),
         ("q", filter.q.as_str()),
-        ("from", &positions.write()),
+        ("show", filter.show.as_str()),
+        more,
     ];
-    let query = serde_urlencoded::to_string(query).unwrap_or_default();
-    let url = format!("{}?{query}", shown.path("/output"));
-    let empty = match (sources.is_empty(), filter.q.is_empty()) {
-        (true, _) => "No instances.",
-        (false, _) if !unread.is_empty() => "",
-        (false, true) => "No output yet.",
-        (false, false) => "No matching lines yet. New ones will appear here.",
+    let query: Vec<_> = query
+        .iter()
+        .filter(|(_, value)| !value.is_empty())
+        .collect();
+    format!(
+        "{path}?{}",
+        serde_urlencoded::to_string(query).unwrap_or_default()
+    )
+}
+
+fn tools(shown: &ApplicationPage, filter: &Filter, found: &FoundLines) -> Markup {
+    let page = shown.path("/logs");
+    // Lines with the time of the first one may not all be on this page, so the earlier page repeats them.
+    let earlier = match (found.lines.first(), found.lines.last()) {
+        (Some(first), Some(last)) if first.time < last.time => Some(first.time.after(Span(1))),
+        (first, _) => first.map(|first| first.time),
     };
-    Ok(page
-        .still(fields(&shown, &filter))
-        .still(html! {
-            @if !unread.is_empty() {
-                div .note { "Some logs cannot be read right now. They will appear here later."
-                    ul { @for one in &unread { li { (one) } } } }
-            }
-        })
-        .still(viewer(&lines, Some(&url), empty)))
+    html! {
+        div .inline {
+            @if search::is_live(filter) { button type="button" data-pause hidden { "Pause" } }
+            @else { a href=(link(&page, filter, ("until", ""))) { "Newest lines" } }
+            @if let Some(until) = earlier { a href=(link(&page, filter, ("until", &until.to_string()))) { "Earlier lines" } }
+            a download href=(link(&shown.path("/logs/download"), filter, ("until", &filter.until))) { "Download" }
+        }
+    }
 }
 
 fn fields(shown: &ApplicationPage, filter: &Filter) -> Markup {
@@ -95,7 +152,11 @@ fn fields(shown: &ApplicationPage, filter: &Filter) -> Markup {
     types.dedup();
     html! {
         form .search method="get" action=(shown.path("/logs")) {
-            input type="search" name="q" value=(filter.q) placeholder="Search logs" aria-label="Search logs";
+            input type="search" name="q" value=(filter.q) placeholder="Text or request ID" aria-label="Search logs";
+            select name="show" aria-label="Log" data-submit {
+                option value="" { "Output" }
+                option value="requests" selected[filter.show == "requests"] { "Requests" }
+            }
             select name="type" aria-label="Instance type" data-submit {
                 option value="" { "All types" }
                 @for name in types { option value=(name) selected[name == filter.instance_type] { (name) } }
@@ -109,73 +170,30 @@ fn fields(shown: &ApplicationPage, filter: &Filter) -> Markup {
                     option value=(filter.instance) selected { (filter.instance) }
                 }
             }
+            label { "Until " input type="datetime-local" name="until" step="1" data-until=[time(&filter.until).map(|time| time.0)]; }
             button { "Search" }
         }
     }
 }
 
-/// The lines of one log that the page starts with.
-struct InitialLines {
-    lines: Vec<Markup>,
-    /// The offset of the next line.
-    offset: u64,
-    /// Why part of the log could not be read.
-    unread: Option<Markup>,
-}
-
-/// The last lines, or all that match the search. A slow node does not delay the page: its lines follow later.
-async fn first_lines(
+/// The last lines of a log and the offset after them, or why they are missing. A slow node does not delay the page: its
+/// lines follow later.
+async fn last_lines(
     visitor: &Visitor,
     source: &Source,
-    filter: &Filter,
     tail: u32,
-) -> InitialLines {
-    let wanted = Some(filter.q.as_str()).filter(|wanted| !wanted.is_empty());
-    let mut lines = Lines::new(Some(source.label()), wanted);
-    let mut found = Vec::new();
-    let mut query = InstanceLogQuery {
-        after: wanted.map(|_| 0),
-        tail: wanted.is_none().then_some(tail),
+) -> Result<(Vec<LogLine>, u64), String> {
+    let query = InstanceLogQuery {
+        after: None,
+        tail: Some(tail),
         follow: false,
     };
-    let (patience, mut offset) = match wanted {
-        Some(_) => (SEARCH_PATIENCE, 0),
-        None => (SOON, TAIL),
-    };
-    let mut size = 0;
-    let mut unread = None;
-    while size < SEARCH_MAX_BYTES {
-        let asked = visitor.log(&instances::LOG, source.instance, &query);
-        let piece = match timeout(patience, asked).await {
-            Ok(Ok(piece)) => piece,
-            // The instance has written nothing, or its log was deleted.
-            Ok(Err(refusal)) if refusal.is_missing() => break,
-            Ok(Err(refusal)) => {
-                unread = Some(sentence(refusal.0.words()));
-                break;
-            }
-            Err(_) => {
-                unread = Some(sentence("its node is slow to respond"));
-                break;
-            }
-        };
-        found.extend(lines.push(&piece.bytes));
-        found.drain(..found.len().saturating_sub(FOUND_MAX));
-        offset = piece.next.saturating_sub(lines.waiting());
-        size += u64::try_from(piece.bytes.len()).unwrap_or(u64::MAX);
-        if piece.bytes.is_empty() || piece.is_end {
-            break;
-        }
-        query = InstanceLogQuery {
-            after: Some(piece.next),
-            tail: None,
-            follow: false,
-        };
-    }
-    InitialLines {
-        lines: found,
-        offset,
-        unread,
+    match timeout(SOON, visitor.log(&instances::LOG, source.instance, &query)).await {
+        Ok(Ok(piece)) => Ok(InstanceLines::new(source.clone(), "").push(&piece)),
+        // The instance has written nothing, or its log was deleted.
+        Ok(Err(refusal)) if refusal.is_missing() => Ok((Vec::new(), TAIL)),
+        Ok(Err(refusal)) => Err(refusal.0.words().to_owned()),
+        Err(_) => Err("its node is slow to respond; its lines will appear here later".to_owned()),
     }
 }
 

@@ -1,0 +1,232 @@
+//! Prints the output of instances as they write it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use common::api::ApplicationView;
+use common::api::logs::LogLine;
+use common::id::InstanceId;
+use futures_util::{StreamExt as _, stream};
+use pacemaker_client::{Client, LogChunk, LogPosition};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::recent::{LogReader, READ_AT_ONCE, take_oldest};
+use super::screen::Screen;
+use super::{LINES_SHOWN, LogsArguments, search, sources};
+use crate::error::CommandError;
+
+/// Chunks that wait to be printed. If the terminal is slow, the readers slow down too.
+const CHUNKS_WAITING: usize = 16;
+/// The time between two searches for new instances.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a slow node may hold up the past lines of the others. Its own follow later.
+const FIRST_READ_PATIENCE: Duration = Duration::from_secs(2);
+
+/// The logs that are followed.
+struct Following<'screen, 'connection> {
+    screen: &'screen mut Screen<'connection>,
+    readers: BTreeMap<InstanceId, LogReader>,
+    /// The instances that wrote something since the last look.
+    active: BTreeSet<InstanceId>,
+    /// Text that lines must contain, in lower case.
+    wanted: Option<String>,
+}
+
+pub(super) async fn run(
+    screen: &mut Screen<'_>,
+    arguments: &LogsArguments,
+    mut view: ApplicationView,
+) -> Result<(), CommandError> {
+    if arguments.requests {
+        return search::follow_requests(screen, arguments, &view).await;
+    }
+    let connection = screen.connection;
+    let past = print_past(screen, arguments, &view).await?.into_iter();
+    let mut following = Following {
+        screen,
+        readers: past
+            .map(|reader| (reader.source.instance, reader))
+            .collect(),
+        active: BTreeSet::new(),
+        wanted: arguments.grep.as_deref().map(str::to_lowercase),
+    };
+    let (sender, mut chunks) = mpsc::channel(CHUNKS_WAITING);
+    let (mut tasks, mut started) = (JoinSet::new(), BTreeSet::new());
+    let listed = watch::Sender::new(BTreeSet::new());
+    let mut interval = tokio::time::interval(LOOK_INTERVAL);
+    // This ends when stdout is closed, as by `pm logs APP --follow | head -1`.
+    while !connection.output.is_abandoned() {
+        let sources = sources(&view, arguments);
+        let live = sources.iter().filter(|source| !source.is_gone);
+        listed.send_replace(live.map(|source| source.instance).collect());
+        for source in sources
+            .into_iter()
+            .filter(|source| started.insert(source.instance))
+        {
+            let instance = source.instance;
+            // Logs of instances that start later are read from the beginning.
+            let new = || LogReader::new(source, LogPosition::After(0));
+            let position = following
+                .readers
+                .entry(instance)
+                .or_insert_with(new)
+                .position;
+            let (client, chunks, listed) = (
+                connection.client.clone(),
+                sender.clone(),
+                listed.subscribe(),
+            );
+            tasks.spawn(async move {
+                read(client, instance, position, &chunks, &listed).await;
+                // The receiver is only dropped when the whole command ends.
+                chunks.send((instance, None)).await.unwrap_or_default();
+            });
+        }
+        following.screen.prefixed |= following.readers.len() > 1;
+        while !connection.output.is_abandoned() {
+            tokio::select! {
+                Some((instance, chunk)) = chunks.recv() => following.print(instance, chunk.as_ref())?,
+                _ = interval.tick() => break,
+            }
+        }
+        following.print_stalled()?;
+        while tasks.try_join_next().is_some() {}
+        match connection.client.application(view.id).await {
+            Ok(newer) => view = newer,
+            // Instances keep running without the pacemaker, so their logs are still followed.
+            Err(error) if error.is_unreachable() => {}
+            Err(error) => return Err(connection.failed("follow the logs")(error)),
+        }
+    }
+    Ok(())
+}
+
+/// Prints the past lines, merged by time, and returns the readers that continue after them.
+async fn print_past(
+    screen: &mut Screen<'_>,
+    arguments: &LogsArguments,
+    view: &ApplicationView,
+) -> Result<Vec<LogReader>, CommandError> {
+    let client = &screen.connection.client;
+    // A search prints the past itself, up to where each log ends now.
+    let lines = arguments.lines.unwrap_or(LINES_SHOWN);
+    let position = LogPosition::LastLines(if arguments.is_search() { 0 } else { lines });
+    let begin = async |source| {
+        let mut reader = LogReader::new(source, position);
+        let first = client.instance_log(reader.source.instance, position, false);
+        // If this fails, following the log tries again.
+        if let Ok(Ok(chunk)) = timeout(FIRST_READ_PATIENCE, first).await {
+            reader.push(&chunk);
+        }
+        reader
+    };
+    let begun = stream::iter(sources(view, arguments)).map(begin);
+    let mut readers: Vec<_> = begun.buffered(READ_AT_ONCE).collect().await;
+    screen.prefixed = readers.len() > 1;
+    if arguments.is_search() {
+        let ends: BTreeMap<_, _> = readers
+            .iter()
+            .map(|one| (Some(one.source.instance), one.position))
+            .collect();
+        let is_past = |line: &LogLine| match ends.get(&line.instance) {
+            Some(LogPosition::After(end)) => line.offset < Some(*end),
+            Some(LogPosition::LastLines(_)) | None => true,
+        };
+        search::print(screen, view, &search::of(arguments)?, is_past).await?;
+        for reader in &mut readers {
+            reader.ready.clear();
+        }
+    }
+    while let Some((reader, line)) = take_oldest(&mut readers) {
+        screen.print(&reader.source, &line)?;
+    }
+    screen.flush()?;
+    Ok(readers)
+}
+
+impl Following<'_, '_> {
+    /// Prints the complete lines of a chunk; without one, the log has ended, and the rest is printed.
+    fn print(
+        &mut self,
+        instance: InstanceId,
+        chunk: Option<&LogChunk>,
+    ) -> Result<(), CommandError> {
+        let Some(reader) = self.readers.get_mut(&instance) else {
+            return Ok(());
+        };
+        self.active.insert(instance);
+        match chunk {
+            Some(chunk) => reader.push(chunk),
+            None => reader.ready.extend(reader.splitter.take_partial()),
+        }
+        for line in reader.ready.drain(..) {
+            let text = || String::from_utf8_lossy(&line.bytes).to_lowercase();
+            if self
+                .wanted
+                .as_ref()
+                .is_none_or(|wanted| text().contains(wanted))
+            {
+                self.screen.print(&reader.source, &line)?;
+            }
+        }
+        if chunk.is_none() {
+            self.screen.close(instance);
+        }
+        self.screen.flush()
+    }
+
+    /// Shows a person the incomplete lines that do not continue, such as a question or a row of dots. Programs and
+    /// filters only get complete lines.
+    fn print_stalled(&mut self) -> Result<(), CommandError> {
+        let active = std::mem::take(&mut self.active);
+        if self.wanted.is_some() || self.screen.connection.output.is_json() {
+            return Ok(());
+        }
+        for (instance, reader) in &mut self.readers {
+            if !active.contains(instance)
+                && let Some(line) = reader.splitter.take_partial()
+            {
+                self.screen.print(&reader.source, &line)?;
+            }
+        }
+        self.screen.flush()
+    }
+}
+
+/// Reads the log of one instance until the instance is gone.
+async fn read(
+    client: Client,
+    instance: InstanceId,
+    mut position: LogPosition,
+    chunks: &mpsc::Sender<(InstanceId, Option<LogChunk>)>,
+    listed: &watch::Receiver<BTreeSet<InstanceId>>,
+) {
+    loop {
+        match client.instance_log(instance, position, true).await {
+            Ok(chunk) => {
+                position = LogPosition::After(chunk.next_offset);
+                let is_end = chunk.is_end;
+                if !chunk.bytes.is_empty() && chunks.send((instance, Some(chunk))).await.is_err() {
+                    return;
+                }
+                if is_end {
+                    return;
+                }
+            }
+            Err(error) if error.is_unreachable() => pause().await,
+            // The instance is still being prepared, or its node is unreachable. The log will follow.
+            Err(_) if listed.borrow().contains(&instance) => pause().await,
+            Err(_) => return,
+        }
+    }
+}
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the loop that polls an unreachable cluster: no event says when it is back"
+)]
+async fn pause() {
+    tokio::time::sleep(LOOK_INTERVAL).await;
+}

@@ -1,0 +1,8 @@
+//! Logs on a real disk: searches, limits and copies.
+
+#[cfg(test)]
+mod retention;
+#[cfg(test)]
+mod search;
+#[cfg(test)]
+mod support;

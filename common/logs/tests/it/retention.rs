@@ -1,0 +1,76 @@
+//! Limits remove the oldest output, and only that of the application that is over them.
+
+use common::api::logs::LogOwner;
+use common::time::{Span, Timestamp};
+use logs::{StoredLog, enforce_retention};
+
+use crate::support::{owner, store};
+
+const SEGMENT: u64 = 100_000;
+const DAY: u64 = 24 * 60 * 60 * 1000;
+/// A segment with its one mark.
+const STORED: u64 = SEGMENT + 16;
+
+/// A log with one segment on each of these days.
+fn daily(root: &tempfile::TempDir, owner: &LogOwner, days: std::ops::Range<u64>) -> StoredLog {
+    let text = "x".repeat(usize::try_from(SEGMENT).unwrap());
+    store(
+        root.path(),
+        owner,
+        SEGMENT,
+        days.map(|day| (day * DAY, text.clone())),
+    )
+}
+
+fn segments_left(log: &StoredLog) -> Vec<u64> {
+    let segments = logs::segments(&log.directory).unwrap();
+    segments.iter().map(|one| one.start / SEGMENT).collect()
+}
+
+#[test]
+fn the_size_of_the_newest_version_holds_for_all_instances_together() {
+    let root = tempfile::tempdir().unwrap();
+    let mut newest = owner(1, 3);
+    newest.retention.bytes = 3 * STORED;
+    let logs = [
+        daily(&root, &owner(1, 1), 1..3),
+        daily(&root, &owner(1, 2), 3..5),
+        daily(&root, &newest, 5..7),
+        daily(&root, &owner(2, 4), 1..7),
+    ];
+
+    enforce_retention(&logs, Timestamp(7 * DAY), u64::MAX).unwrap();
+
+    assert!(!logs[0].directory.exists());
+    assert_eq!(segments_left(&logs[1]), [1]);
+    assert_eq!(segments_left(&logs[2]), [0, 1]);
+    assert_eq!(segments_left(&logs[3]).len(), 6);
+}
+
+#[test]
+fn old_segments_go_except_the_one_that_is_being_written() {
+    let root = tempfile::tempdir().unwrap();
+    let mut owners = [owner(1, 1), owner(1, 2)];
+    owners[1].retention.age = Span(3 * DAY);
+    let mut logs = [
+        daily(&root, &owners[0], 5..9),
+        daily(&root, &owners[1], 1..3),
+    ];
+    logs[1].moves_to = Some(root.path().join("elsewhere"));
+
+    enforce_retention(&logs, Timestamp(10 * DAY), u64::MAX).unwrap();
+
+    assert_eq!(segments_left(&logs[0]), [2, 3]);
+    assert_eq!(segments_left(&logs[1]), [1]);
+}
+
+#[test]
+fn on_a_small_disk_the_largest_logs_shrink() {
+    let root = tempfile::tempdir().unwrap();
+    let logs = [(1, 10), (2, 2), (3, 8)].map(|(id, end)| daily(&root, &owner(id, id), 1..end));
+
+    enforce_retention(&logs, Timestamp(10 * DAY), 7 * STORED).unwrap();
+
+    let left = logs.each_ref().map(segments_left);
+    assert_eq!(left, [vec![6, 7, 8], vec![0], vec![4, 5, 6]]);
+}

@@ -1,0 +1,163 @@
+//! Searches return what filtering and sorting all lines would.
+
+use common::api::logs::{LogLine, LogSearch};
+use common::id::InstanceId;
+use common::time::Timestamp;
+use logs::StoredLog;
+
+use crate::support::{owner, store};
+
+fn found(logs: &[StoredLog], search: &LogSearch) -> Vec<LogLine> {
+    let lines = logs::search(logs.to_vec(), search).unwrap();
+    lines.map(Result::unwrap).collect()
+}
+
+fn texts(logs: &[StoredLog], search: &LogSearch) -> Vec<String> {
+    found(logs, search)
+        .into_iter()
+        .map(|line| line.line)
+        .collect()
+}
+
+/// The lines of an instance, over several blocks. Instances overlap in time, and three lines share each time.
+fn lines_of(instance: u64) -> impl Iterator<Item = (u64, String)> {
+    (0..4000).map(move |number: u64| {
+        let word = if number % 97 == 0 { "Error" } else { "fine" };
+        let filler = "x".repeat(usize::try_from(number % 150).unwrap());
+        (
+            instance * 10_000 + number / 3 * 20,
+            format!("{instance} {number} {word} {filler}"),
+        )
+    })
+}
+
+#[test]
+fn every_search_equals_the_plain_way() {
+    let root = tempfile::tempdir().unwrap();
+    let written = |instance| lines_of(instance).map(|(time, text)| (time, text + "\n"));
+    let logs = [3, 1, 2].map(|id| store(root.path(), &owner(1, id), 100_003, written(id)));
+    let mut all: Vec<_> = (1..=3).flat_map(lines_of).collect();
+    all.sort_by_key(|(time, _)| *time);
+
+    for (since, until) in [
+        (0, 99_000),
+        (20_000, 35_001),
+        (36_661, 99_000),
+        (70_000, 99_000),
+    ] {
+        for (grep, tail) in [
+            ("", None),
+            ("error", None),
+            ("", Some(2500)),
+            ("ERROR", Some(7)),
+        ] {
+            let search = LogSearch {
+                since: Some(Timestamp(since)),
+                until: Some(Timestamp(until)),
+                grep: Some(grep.to_owned()).filter(|text| !text.is_empty()),
+                tail,
+                ..LogSearch::default()
+            };
+            let expected = all.iter().filter(|(time, text)| {
+                (since..until).contains(time) && (grep.is_empty() || text.contains("Error"))
+            });
+            let expected: Vec<_> = expected.map(|(_, text)| text.clone()).collect();
+            let skipped = tail.map_or(0, |tail| expected.len().saturating_sub(tail as usize));
+            assert!(texts(&logs, &search) == expected[skipped..], "{search:?}");
+        }
+    }
+}
+
+#[test]
+fn a_line_belongs_to_the_time_of_its_beginning() {
+    let root = tempfile::tempdir().unwrap();
+    let pieces = [(100, "one\ntw"), (200, "o\nthr"), (300, "ee\nfour")];
+    let pieces = pieces.map(|(time, text)| (time, text.to_owned()));
+    let log = [store(root.path(), &owner(1, 1), 1000, pieces)];
+    let between = |since, until| LogSearch {
+        since: Some(Timestamp(since)),
+        until: Some(Timestamp(until)),
+        ..LogSearch::default()
+    };
+
+    assert_eq!(texts(&log, &between(0, 150)), ["one", "two"]);
+    assert_eq!(texts(&log, &between(150, 250)), ["three"]);
+    assert_eq!(texts(&log, &between(250, 350)), ["four"]);
+}
+
+#[test]
+fn a_line_without_an_end_is_split_and_complete() {
+    let root = tempfile::tempdir().unwrap();
+    let log = [store(
+        root.path(),
+        &owner(1, 1),
+        300_000,
+        [(100, "x".repeat(1_000_000))],
+    )];
+
+    for tail in [None, Some(100)] {
+        let parts = texts(
+            &log,
+            &LogSearch {
+                tail,
+                ..LogSearch::default()
+            },
+        );
+        assert_eq!(parts.concat().len(), 1_000_000);
+    }
+}
+
+#[test]
+fn a_search_continues_when_its_log_is_rotated_and_moved() {
+    let root = tempfile::tempdir().unwrap();
+    let written = lines_of(1).map(|(time, text)| (time, text + "\n"));
+    let mut log = store(root.path(), &owner(1, 1), 100_000, written);
+    let (live, kept) = (log.directory.clone(), root.path().join("kept"));
+    log.moves_to = Some(kept.clone());
+    let mut lines = logs::search(vec![log], &LogSearch::default()).unwrap();
+    assert!(lines.next().unwrap().unwrap().line.starts_with("1 0 "));
+
+    for segment in &logs::segments(&live).unwrap()[..2] {
+        segment.remove().unwrap();
+    }
+    std::fs::rename(live, kept).unwrap();
+
+    assert!(lines.last().unwrap().unwrap().line.starts_with("1 3999 "));
+}
+
+#[test]
+fn the_log_of_an_older_pm_is_found_by_its_place() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = root.path().join("5/7");
+    std::fs::create_dir_all(&directory).unwrap();
+    std::fs::write(logs::segment_path(&directory, 0), b"caf\xe9\r\n").unwrap();
+    let logs = StoredLog::of_application(root.path(), owner(5, 7).application).unwrap();
+
+    let lines = found(&logs, &LogSearch::default());
+
+    assert_eq!(lines[0].instance, Some(InstanceId(7)));
+    assert_eq!(lines[0].line, "caf\u{fffd}");
+    assert!(lines[0].time > Timestamp(1_700_000_000_000));
+}
+
+#[test]
+fn a_copy_has_the_same_lines_and_times() {
+    let (root, copies) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let written = lines_of(1).map(|(time, text)| (time, text + "\n"));
+    let log = store(root.path(), &owner(1, 1), 100_003, written);
+
+    let mut offset = 0;
+    while offset < logs::length(&log.directory).unwrap() {
+        let mut chunk = logs::read(&log.directory, offset, 20_000).unwrap();
+        let times = logs::times_of_lines(&log.directory, &mut chunk, 85).unwrap();
+        assert!(times.0.len() <= 85);
+        for _ in 0..2 {
+            logs::append_to_copy(copies.path(), &log.owner, &chunk, &times).unwrap();
+        }
+        offset = chunk.next_offset;
+    }
+
+    let copy = StoredLog::of_application(copies.path(), log.owner.application).unwrap();
+    let everything = LogSearch::default();
+    assert!(found(&copy, &everything) == found(&[log], &everything));
+}

@@ -1,0 +1,55 @@
+//! Writes logs as shims do.
+
+use std::fs::{self, OpenOptions};
+use std::io::Write as _;
+use std::path::Path;
+
+use common::api::logs::LogOwner;
+use common::application::LogRetention;
+use common::id::{ApplicationId, InstanceId, VersionNumber};
+use common::time::Timestamp;
+use logs::{Segment, StoredLog, TimeWriter};
+
+pub(crate) fn owner(application: u64, instance: u64) -> LogOwner {
+    LogOwner {
+        application: ApplicationId(application),
+        instance: InstanceId(instance),
+        instance_type: Some("web".parse().unwrap()),
+        version: Some(VersionNumber(1)),
+        retention: LogRetention::default(),
+        node: None,
+    }
+}
+
+/// Stores these pieces of output with their times. A segment ends after `segment_bytes`, also inside a line.
+pub(crate) fn store(
+    root: &Path,
+    owner: &LogOwner,
+    segment_bytes: u64,
+    pieces: impl IntoIterator<Item = (u64, String)>,
+) -> StoredLog {
+    let directory = StoredLog::place(root, owner);
+    fs::create_dir_all(&directory).unwrap();
+    logs::write_owner(&directory, owner).unwrap();
+    let (mut offset, mut open) = (0, None);
+    for (time, text) in pieces {
+        let mut rest = text.as_bytes();
+        while !rest.is_empty() {
+            if offset % segment_bytes == 0 {
+                let segment = Segment::at(&directory, offset);
+                let file = OpenOptions::new()
+                    .create(true)
+                    .append(true)
+                    .open(&segment.path);
+                open = Some((file.unwrap(), TimeWriter::open(&segment).unwrap()));
+            }
+            let (file, times) = open.as_mut().unwrap();
+            let room = usize::try_from(segment_bytes - offset % segment_bytes).unwrap();
+            let (now, later) = rest.split_at(room.min(rest.len()));
+            times.record(offset, Timestamp(time)).unwrap();
+            file.write_all(now).unwrap();
+            (offset, rest) = (offset + now.len() as u64, later);
+        }
+    }
+    StoredLog::at(directory).unwrap()
+}

@@ -1,0 +1,60 @@
+//! Logs outlive their machine.
+
+use anyhow::{Result, ensure};
+use integration::{NamespaceCluster, eventually};
+
+use super::THREE;
+use crate::logs::talker;
+
+#[tokio::test]
+async fn a_search_finds_the_lines_of_a_machine_that_is_dead_or_removed() -> Result<()> {
+    let Some(mut cluster) = NamespaceCluster::start(&THREE).await? else {
+        return Ok(());
+    };
+    let mut application = talker("web")?;
+    application.set("/instances/0/quantity", 3.into())?;
+    cluster.deploy(&application).await?;
+    cluster.runs_on("web", 3).await?;
+    for number in 0..30 {
+        cluster.get(1, "web", &format!("/page-{number}")).await?;
+    }
+    let search = ["logs", "web", "--grep", "page", "--timestamps"];
+    let before = cluster.pm(&search).await?.success()?.stdout;
+    ensure!(before.lines().count() == 30, "{before}");
+    let (node, instances) = (cluster.node(3)?, cluster.instances("web").await?);
+    let lost = instances.iter().find(|instance| instance.node == node);
+    let lost = lost.map_or(0, |instance| instance.id.0);
+    let count = before.matches(&format!(" web.{lost} | ")).count();
+    ensure!(count > 0, "{before}");
+    let application = cluster.application("web").await?.id;
+    let copy = format!(
+        "pacemaker/log-copies/{application}/{lost}/output-{:020}.log",
+        0
+    );
+    eventually("another machine has the copy", || async {
+        let copies =
+            [1, 2].map(|machine| std::fs::read_to_string(cluster.data(machine).join(&copy)));
+        let mut copies = copies.into_iter().flatten();
+        copies.find(|text| text.matches("page").count() == count)
+    })
+    .await?;
+
+    cluster.cut_power(&[3])?;
+    cluster.runs_exactly("web", 3, &[3]).await?;
+
+    let dead = cluster.pm(&search).await?.success()?;
+    ensure!(dead.stdout == before, "{before}\n{dead:?}");
+    ensure!(
+        dead.stderr
+            .contains("does not answer: only the lines that were copied"),
+        "{dead:?}"
+    );
+    cluster
+        .pm(&["node", "remove", &node.to_string()])
+        .await?
+        .success()?;
+    let removed = cluster.pm(&search).await?.success()?;
+    ensure!(removed.stdout == before, "{before}\n{removed:?}");
+    cluster.passed();
+    Ok(())
+}

@@ -1,0 +1,115 @@
+//! The lines of the Logs page: each with its time, which links to it, and its instance.
+
+use common::api::logs::LogLine;
+use common::id::{InstanceId, InstanceTypeName};
+use common::log_lines::LineSplitter;
+use maud::{Markup, html};
+
+use crate::api_calls::Piece;
+use crate::output::readable;
+
+/// An instance whose log is shown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Source {
+    pub(crate) instance: InstanceId,
+    pub(crate) instance_type: InstanceTypeName,
+}
+
+impl Source {
+    pub(crate) fn label(&self) -> String {
+        format!("{}.{}", self.instance_type, self.instance)
+    }
+}
+
+/// Splits the log of one instance into lines.
+#[derive(Debug)]
+pub(crate) struct InstanceLines {
+    source: Source,
+    /// Text that lines must contain, in lower case.
+    wanted: String,
+    splitter: LineSplitter,
+}
+
+impl InstanceLines {
+    pub(crate) fn new(source: Source, wanted: &str) -> Self {
+        Self {
+            source,
+            wanted: wanted.to_lowercase(),
+            splitter: LineSplitter::default(),
+        }
+    }
+
+    /// Adds a piece. Returns the wanted lines that are complete, and the offset after them.
+    pub(crate) fn push(&mut self, piece: &Piece) -> (Vec<LogLine>, u64) {
+        let mut lines = self.splitter.push(&piece.bytes, piece.next, &piece.times);
+        if piece.is_end {
+            lines.extend(self.splitter.take_partial());
+        }
+        let lines = lines.into_iter().map(|line| LogLine {
+            // Older nodes send no times.
+            time: line.time.unwrap_or_default(),
+            instance: Some(self.source.instance),
+            instance_type: Some(self.source.instance_type.clone()),
+            offset: Some(line.offset),
+            line: String::from_utf8_lossy(&line.bytes).into_owned(),
+            ..LogLine::default()
+        });
+        let lines = lines.filter(|line| {
+            self.wanted.is_empty() || line.line.to_lowercase().contains(&self.wanted)
+        });
+        (
+            lines.collect(),
+            piece.next.saturating_sub(self.splitter.waiting() as u64),
+        )
+    }
+}
+
+/// A line of the page. The script converts its time to the browser's time zone.
+pub(crate) fn show(line: &LogLine) -> Markup {
+    let place = line.instance.zip(line.offset);
+    let id = place.map(|(instance, offset)| format!("line-{instance}-{offset}"));
+    let link = match &line.request {
+        Some(request) => {
+            serde_urlencoded::to_string([("request", &request.request_id)]).unwrap_or_default()
+        }
+        None => format!("at={}#{}", line.time, id.as_deref().unwrap_or_default()),
+    };
+    html! {
+        div id=[&id] {
+            @if line.time.0 > 0 { a .at href={ "?" (link) } data-time=(line.time.0) { (line.time) } }
+            span .from { (line.source()) } (readable(&line.line)) "\n"
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use common::api::logs::LogTimes;
+    use common::time::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn a_found_line_is_text_and_links_to_itself() {
+        let source = Source {
+            instance: InstanceId(7),
+            instance_type: "web".parse().unwrap(),
+        };
+        let piece = Piece {
+            bytes: "fine\nan <b>ERROR\nrest".into(),
+            next: 21,
+            is_end: false,
+            times: LogTimes(vec![(0, Timestamp(1500))]),
+        };
+
+        let (lines, next) = InstanceLines::new(source, "Error").push(&piece);
+
+        assert_eq!((lines.len(), next), (1, 17));
+        let shown = show(&lines[0]).into_string();
+        assert!(
+            shown.contains("?at=1970-01-01T00:00:01.5Z#line-7-5"),
+            "{shown}"
+        );
+        assert!(shown.contains("web.7</span>an &lt;b&gt;ERROR\n"), "{shown}");
+    }
+}

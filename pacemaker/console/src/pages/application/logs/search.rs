@@ -1,0 +1,140 @@
+//! The searches of the Logs page.
+
+use axum::body::Body;
+use axum::extract::{Path, Query};
+use axum::response::{IntoResponse as _, Response};
+use common::api::logs::{LogEntry, LogLine, LogSearch};
+use common::id::{ApplicationId, InstanceId};
+use common::time::Timestamp;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+
+use crate::api_calls::{PageResult, Visitor};
+use crate::follow::Filter;
+use crate::pages::application::ApplicationPage;
+
+/// The most lines of one search on a page.
+const FOUND_MAX: u32 = 1000;
+/// The lines that are shown before a linked one.
+const LINES_BEFORE: u32 = 100;
+/// The most lines in one piece of a download.
+const PIECE_LINES: usize = 256;
+
+/// The lines for a page, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct FoundLines {
+    pub(super) lines: Vec<LogLine>,
+    /// The logs that are missing, and why.
+    pub(super) warnings: Vec<String>,
+}
+
+/// A time from the page's address. Without the script, the form sends it without a time zone, and it is taken as UTC.
+pub(super) fn time(text: &str) -> Option<Timestamp> {
+    Timestamp::parse(text).or_else(|| Timestamp::parse(&format!("{text}Z")))
+}
+
+/// The request that the page is about. The search field accepts the IDs that routers generate.
+fn request_id(filter: &Filter) -> Option<&str> {
+    let typed = filter.q.trim();
+    let is_id = typed.len() == 32 && typed.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let linked = Some(filter.request.as_str()).filter(|id| !id.is_empty());
+    linked.or(is_id.then_some(typed))
+}
+
+/// True if the page shows the newest output, and receives more.
+pub(super) fn is_live(filter: &Filter) -> bool {
+    let others = [&filter.show, &filter.until, &filter.at];
+    others.iter().all(|text| text.is_empty()) && request_id(filter).is_none()
+}
+
+fn search_of(filter: &Filter) -> LogSearch {
+    LogSearch {
+        until: time(&filter.until),
+        grep: Some(filter.q.clone()).filter(|text| !text.is_empty()),
+        instance_type: filter.instance_type.parse().ok(),
+        instance: filter.instance.parse().ok().map(InstanceId),
+        requests: filter.show == "requests",
+        ..LogSearch::default()
+    }
+}
+
+/// The newest lines that match, or those around a linked line or a request.
+pub(super) async fn find(
+    visitor: &Visitor,
+    id: ApplicationId,
+    filter: &Filter,
+) -> PageResult<FoundLines> {
+    let mut found = FoundLines::default();
+    let mut search = search_of(filter);
+    if let Some(request) = request_id(filter) {
+        let around = LogSearch {
+            request: Some(request.to_owned()),
+            ..LogSearch::default()
+        };
+        match found.add(visitor, id, &around).await {
+            // The typed text only looked like the ID of a request.
+            Err(refusal) if refusal.is_missing() && filter.request.is_empty() => {}
+            added => return added.map(|()| found),
+        }
+    }
+    if let Some(at) = time(&filter.at) {
+        let before = LogSearch {
+            until: Some(at),
+            tail: Some(LINES_BEFORE),
+            ..search.clone()
+        };
+        found.add(visitor, id, &before).await?;
+        found.warnings.clear();
+        search.since = Some(at);
+    } else {
+        search.tail = Some(FOUND_MAX);
+    }
+    found.add(visitor, id, &search).await?;
+    Ok(found)
+}
+
+impl FoundLines {
+    /// Adds the first lines of a search.
+    async fn add(
+        &mut self,
+        visitor: &Visitor,
+        id: ApplicationId,
+        search: &LogSearch,
+    ) -> PageResult<()> {
+        let mut entries = visitor.search_logs(id, search).await?;
+        let most = self.lines.len() + FOUND_MAX as usize;
+        while self.lines.len() < most {
+            match entries.next().await {
+                Some(Ok(LogEntry::Line(line))) => self.lines.push(*line),
+                Some(Ok(LogEntry::Warning { warning })) => self.warnings.push(warning),
+                Some(Err(error)) => self.warnings.push(format!("the search broke off: {error}")),
+                None => break,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Sends all lines that match as a text file.
+pub(super) async fn download(
+    visitor: Visitor,
+    Path(id): Path<ApplicationId>,
+    Query(filter): Query<Filter>,
+) -> PageResult<Response> {
+    let name = ApplicationPage::of(&visitor, id).await?.view.name;
+    let entries = visitor.search_logs(id, &search_of(&filter)).await?;
+    let lines = entries.map_ok(|entry| match entry {
+        LogEntry::Line(line) => format!("{} {} | {}\n", line.time, line.source(), line.line),
+        LogEntry::Warning { warning } => format!("warning: {warning}\n"),
+    });
+    let pieces = lines.ready_chunks(PIECE_LINES);
+    let pieces = pieces.map(|lines| lines.into_iter().collect::<std::io::Result<String>>());
+    let headers = [
+        (CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()),
+        (
+            CONTENT_DISPOSITION,
+            format!("attachment; filename=\"{name}.log\""),
+        ),
+    ];
+    Ok((headers, Body::from_stream(pieces)).into_response())
+}

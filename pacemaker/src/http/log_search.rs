@@ -1,0 +1,89 @@
+//! Searches in the logs of an application.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::get;
+use common::api::logs::{GREP_MAX_BYTES, LogEntry, LogSearch, NodeLogSearch, SEARCH, TAIL_MAX};
+use common::id::ApplicationId;
+use futures_util::StreamExt as _;
+use http::header::CONTENT_TYPE;
+
+use crate::http::Api;
+use crate::http::endpoint::{Route, raw};
+use crate::http::error::{ApiResult, Failure};
+use crate::http::extract::{Json, Path, Query};
+
+/// The most entries in one piece of the response.
+const PIECE_ENTRIES: usize = 256;
+
+pub(crate) fn endpoints() -> Vec<Route> {
+    vec![raw(&SEARCH, get(search))]
+}
+
+async fn search(
+    State(api): State<Arc<Api>>,
+    Path(application): Path<ApplicationId>,
+    Query(search): Query<LogSearch>,
+) -> ApiResult<Response> {
+    check(&search).map_err(|why| Failure::bad_request("search_invalid", why))?;
+    if !api
+        .replica
+        .read(|state| state.applications().contains_key(&application))
+    {
+        let detail = format!("There is no application {application}.");
+        return Err(Failure::not_found("application_not_found", detail));
+    }
+    let logs = api.instance_logs.clone();
+    let entries = match search.request.clone() {
+        None => logs.search(application, search),
+        Some(id) => logs
+            .around_request(application, &id)
+            .await
+            .map_err(|warnings| {
+                let detail = format!(
+                    "No router has logged a request of this application with this ID{warnings}."
+                );
+                Failure::not_found("request_not_found", detail)
+            })?,
+    };
+    let pieces = entries
+        .ready_chunks(PIECE_ENTRIES)
+        .map(|piece| json_lines(&piece));
+    let body = Body::from_stream(pieces);
+    Ok(([(CONTENT_TYPE, "text/plain; charset=utf-8")], body).into_response())
+}
+
+fn check(search: &LogSearch) -> Result<(), String> {
+    if search.tail.is_some_and(|tail| tail > TAIL_MAX) {
+        return Err(format!(
+            "A search returns the last {TAIL_MAX} lines at most; for more, give the time at which to begin."
+        ));
+    }
+    let mut texts = search.grep.iter().chain(&search.request);
+    if texts.any(|text| text.len() > GREP_MAX_BYTES || text.contains('\n')) {
+        return Err(format!(
+            "The text to search for must be one line of at most {GREP_MAX_BYTES} bytes."
+        ));
+    }
+    Ok(())
+}
+
+fn json_lines(entries: &[LogEntry]) -> serde_json::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    for entry in entries {
+        serde_json::to_writer(&mut bytes, entry)?;
+        bytes.push(b'\n');
+    }
+    Ok(bytes)
+}
+
+/// Searches only the copies on this pacemaker.
+pub(crate) async fn search_copies(
+    State(api): State<Arc<Api>>,
+    Json(asked): Json<NodeLogSearch>,
+) -> Body {
+    Body::from_stream(api.instance_logs.search_copies(asked))
+}
