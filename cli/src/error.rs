@@ -233,6 +233,9 @@ impl CommandError {
         result.faults.clone_from(&problem.faults);
         if problem.code == "login_refused" {
             // The message already says what to do.
+        } else if problem.code == "path_not_found" {
+            result.next =
+                Some("the cluster may run an older pm than this one: upgrade it".to_owned());
         } else if problem.code == "forbidden" {
             result.next = Some(
                 "ask an administrator for a role (`pm user role`), or log in with another token"

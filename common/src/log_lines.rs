@@ -32,7 +32,7 @@ impl LineSplitter {
             if self.partial.bytes.is_empty() {
                 (self.partial.offset, self.partial.time) = (offset, times.at(offset));
             }
-            offset += part.len() as u64;
+            offset = offset.saturating_add(part.len() as u64);
             self.partial.bytes.extend_from_slice(part);
             if part.ends_with(b"\n") {
                 lines.extend(self.take_partial());
@@ -41,7 +41,7 @@ impl LineSplitter {
         if self.waiting() > LINE_MAX_BYTES {
             let whole = whole_characters(&self.partial.bytes);
             let rest = RawLine {
-                offset: self.partial.offset + whole as u64,
+                offset: self.partial.offset.saturating_add(whole as u64),
                 time: self.partial.time,
                 bytes: self.partial.bytes.split_off(whole),
             };
@@ -84,7 +84,7 @@ mod tests {
 
         let seen: Vec<_> = lines.iter().map(|line| (line.offset, line.time)).collect();
         assert_eq!(seen, [(10, Some(Timestamp(1))), (14, Some(Timestamp(2)))]);
-        assert_eq!(lines[0].bytes, b"one\n");
+        assert_eq!(lines.first().unwrap().bytes, b"one\n");
         assert_eq!(splitter.take_partial().unwrap().bytes, b"th");
         assert_eq!(splitter.take_partial(), None);
     }

@@ -1,7 +1,6 @@
 //! Time as data: pure crates receive the current time, and never read the clock.
 
 use std::fmt;
-use std::time::SystemTime;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -48,13 +47,6 @@ impl Timestamp {
     #[must_use]
     pub fn since(self, earlier: Self) -> Span {
         Span(self.0.saturating_sub(earlier.0))
-    }
-}
-
-impl From<SystemTime> for Timestamp {
-    fn from(time: SystemTime) -> Self {
-        let since = time.duration_since(SystemTime::UNIX_EPOCH);
-        Self(u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX))
     }
 }
 

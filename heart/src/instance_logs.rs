@@ -4,7 +4,7 @@
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use common::api::logs::{LogList, LogOwner};
 use common::assignment::{AssignedInstance, Assignment};
@@ -14,6 +14,7 @@ use logs::StoredLog;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
+use crate::clock::wall_clock;
 use crate::directories::{Directories, WorkDirectory};
 use crate::execute::Assignments;
 
@@ -69,7 +70,7 @@ fn changed(directories: &Directories, since: Timestamp) -> io::Result<Vec<Stored
 
 /// The logs that may have grown since a time, with their lengths.
 pub(crate) fn list(directories: &Directories, since: Timestamp) -> io::Result<LogList> {
-    let next = Timestamp::from(SystemTime::now()).before(LIST_OVERLAP);
+    let next = wall_clock().before(LIST_OVERLAP);
     let measure = |log: StoredLog| {
         let length = logs::length(log.present_directory())?;
         Ok((log.owner, length))
@@ -106,5 +107,5 @@ fn check(directories: &Directories, assignment: Option<&Assignment>) -> io::Resu
     }
     let all = changed(directories, Timestamp(0))?;
     let room = logs::disk_share(directories.root());
-    logs::enforce_retention(&all, SystemTime::now().into(), room)
+    logs::enforce_retention(&all, wall_clock(), room)
 }

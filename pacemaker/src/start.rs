@@ -202,11 +202,6 @@ async fn start_with(
     let sent = crons_sent.clone().drop_guard();
     tasks.spawn(crons::run(cron_parts, stop.clone(), sent));
     tasks.spawn(members.run(stop.clone()));
-    tasks.spawn(
-        api.instance_logs
-            .clone()
-            .copy(proposer.clone(), stop.clone()),
-    );
     let running = group.spawn(&mut tasks, proposer, &stop);
     tasks.spawn(blobs.run(Arc::clone(replica), proposer.clone(), stop.clone()));
     let beginning = tokio::spawn(begin(config, Arc::clone(&api), stop.clone()));
@@ -225,7 +220,7 @@ async fn start_with(
     })
 }
 
-/// Starts the loops of the leader's duties.
+/// Starts the loops of the leader's duties, and the copying of logs, which every pacemaker does.
 fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
     let (proposer, one_offs) = (&api.proposer, &api.one_offs);
     let duties = DutyLoop {
@@ -233,6 +228,8 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
         replica: Arc::clone(&api.replica),
         shutdown: stop.clone(),
     };
+    let logs = api.instance_logs.clone();
+    tasks.spawn(logs.copy(proposer.clone(), stop.clone()));
     let repositories = Repositories::new(proposer, one_offs);
     let backups = BackupKeeper::new(proposer, &api.leader, one_offs, &api.packages);
     let services = ServiceDuty::new(proposer, one_offs.means(), &api.job_logs);

@@ -131,11 +131,15 @@ fn day(text: &str, today: Date) -> Option<Date> {
 mod tests {
     use super::*;
 
-    /// Reads a period on a Friday afternoon in Berlin, and writes it in UTC.
+    /// A Friday afternoon in Berlin.
+    fn now() -> Zoned {
+        "2026-12-25T15:00[Europe/Berlin]".parse().unwrap()
+    }
+
+    /// Reads a period, and writes it in UTC.
     fn period(since: &str, until: &str) -> Result<String, String> {
-        let now: Zoned = "2026-12-25T15:00[Europe/Berlin]".parse().unwrap();
         let [since, until] = [since, until].map(|text| Some(text).filter(|text| !text.is_empty()));
-        let (since, until) = parse(since, until, &now)?;
+        let (since, until) = parse(since, until, &now())?;
         let [since, until] = [since, until].map(|time| time.map(|time| time.to_string()));
         Ok(format!(
             "{} {}",

@@ -8,6 +8,7 @@ use common::api::logs::{LogEntry, LogLine, LogSearch};
 use common::time::{Span, Timestamp};
 use futures_util::{FutureExt as _, StreamExt as _};
 use jiff::Zoned;
+use pacemaker_client::tls::wall_clock;
 use tokio::time::MissedTickBehavior;
 
 use super::screen::Screen;
@@ -34,7 +35,9 @@ pub(super) fn of(arguments: &LogsArguments) -> Result<LogSearch, CommandError> {
         grep: arguments.grep.clone(),
         instance_type: arguments.instance_type.clone(),
         instance: arguments.instance,
-        tail: arguments.lines.or((!is_whole).then_some(LINES_SHOWN)),
+        tail: arguments
+            .lines
+            .or_else(|| (!is_whole).then_some(LINES_SHOWN)),
         requests: arguments.requests,
         request: arguments.request.as_ref().map(|id| id.trim().to_owned()),
     })
@@ -130,7 +133,7 @@ pub(super) async fn follow_requests(
     let mut floor = None;
     while !screen.connection.output.is_abandoned() {
         interval.tick().await;
-        let began = Timestamp::from(std::time::SystemTime::now());
+        let began = wall_clock();
         let is_cut = search.tail.is_some();
         let is_new = |line: &LogLine| {
             let recent = line.time.before(REQUESTS_OVERLAP).before(REQUESTS_OVERLAP);

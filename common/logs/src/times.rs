@@ -8,6 +8,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
+use std::time::SystemTime;
 
 use common::api::logs::LogTimes;
 use common::time::{Span, Timestamp};
@@ -109,7 +110,7 @@ impl TimeWriter {
         let first = first.map(|(_, time)| time);
         let mut writer = Self { marks, first, last };
         if last.is_none() && output.len() > 0 {
-            writer.record(segment.start, output.modified()?.into())?;
+            writer.record(segment.start, timestamp(output.modified()?))?;
         }
         Ok(writer)
     }
@@ -144,6 +145,11 @@ impl TimeWriter {
     }
 }
 
+fn timestamp(time: SystemTime) -> Timestamp {
+    let since = time.duration_since(SystemTime::UNIX_EPOCH);
+    Timestamp(u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX))
+}
+
 /// The time of a segment's last output.
 pub(crate) fn last_time(segment: &Segment) -> io::Result<Timestamp> {
     if let Some(marks) = Marks::open(segment)? {
@@ -153,7 +159,7 @@ pub(crate) fn last_time(segment: &Segment) -> io::Result<Timestamp> {
             return Ok(time);
         }
     }
-    Ok(fs::metadata(&segment.path)?.modified()?.into())
+    Ok(timestamp(fs::metadata(&segment.path)?.modified()?))
 }
 
 /// The times of the output in `range`.

@@ -177,7 +177,7 @@ async fn instance_log(
                 "node_unreachable",
                 "The node does not answer.",
                 format!(
-                    "Instance {instance} is on node {} ({}), which does not answer at {base}; `pm node list` shows its state.",
+                    "Instance {instance} is on node {} ({}), which does not answer at {base}; `pm node list` shows its state, and `pm logs APP --since 1h` reads the copy of its logs.",
                     node.id, node.description.name
                 ),
             )

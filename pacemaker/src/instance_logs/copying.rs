@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use common::api::instances::HEART_LOG;
 use common::api::logs::{HEART_LIST, LOG_TIMES, LogList, LogListQuery, LogOwner, TIMES_MAX};
@@ -15,6 +15,7 @@ use common::time::Timestamp;
 use futures_util::{StreamExt as _, stream};
 use host::{error_chain, remove_if_present};
 use logs::{Chunk, StoredLog};
+use pacemaker_client::tls::wall_clock;
 use pacemaker_client::{LogChunk, LogPosition};
 use reqwest::{RequestBuilder, Response, StatusCode};
 use tokio::time::{Instant, MissedTickBehavior};
@@ -187,7 +188,7 @@ impl InstanceLogs {
             for copy in copies.extract_if(.., is_deleted) {
                 remove_if_present(&root.join(copy.owner.application.to_string()))?;
             }
-            logs::enforce_retention(&copies, SystemTime::now().into(), logs::disk_share(&root))
+            logs::enforce_retention(&copies, wall_clock(), logs::disk_share(&root))
         })
         .await
     }

@@ -22,7 +22,11 @@ fn texts(logs: &[StoredLog], search: &LogSearch) -> Vec<String> {
 /// The lines of an instance, over several blocks. Instances overlap in time, and three lines share each time.
 fn lines_of(instance: u64) -> impl Iterator<Item = (u64, String)> {
     (0..4000).map(move |number: u64| {
-        let word = if number % 97 == 0 { "Error" } else { "fine" };
+        let word = if number.is_multiple_of(97) {
+            "Error"
+        } else {
+            "fine"
+        };
         let filler = "x".repeat(usize::try_from(number % 150).unwrap());
         (
             instance * 10_000 + number / 3 * 20,

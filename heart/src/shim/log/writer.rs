@@ -10,9 +10,7 @@ use std::os::fd::BorrowedFd;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
 
-use common::time::Timestamp;
 use logs::{Segment, TimeWriter, length, read, segments};
 use rustix::fs::OFlags;
 use rustix::io::Errno;
@@ -21,6 +19,7 @@ use rustix::pipe::{SpliceFlags, splice};
 use super::LogLimits;
 use super::masker::Masker;
 use super::masks::Masks;
+use crate::clock::wall_clock;
 
 /// The most that one call moves, so that signals and rotation are handled in time.
 const STEP_BYTES: u64 = 1 << 20;
@@ -181,7 +180,7 @@ impl Writer {
     /// Records the time of the output that follows, in a new segment if this one is full or old. The time comes first,
     /// so that no reader sees new output with an old time.
     fn prepare(&mut self) -> io::Result<()> {
-        let now = Timestamp::from(SystemTime::now());
+        let now = wall_clock();
         let is_full = self.written >= self.limits.segment_bytes.max(1);
         if is_full || (self.written > 0 && self.times.is_due(now)) {
             self.rotate()?;

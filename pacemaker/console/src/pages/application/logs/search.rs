@@ -38,7 +38,7 @@ fn request_id(filter: &Filter) -> Option<&str> {
     let typed = filter.q.trim();
     let is_id = typed.len() == 32 && typed.bytes().all(|byte| byte.is_ascii_hexdigit());
     let linked = Some(filter.request.as_str()).filter(|id| !id.is_empty());
-    linked.or(is_id.then_some(typed))
+    linked.or_else(|| is_id.then_some(typed))
 }
 
 /// True if the page shows the newest output, and receives more.
