@@ -111,6 +111,16 @@ fn measure(data: &Path) -> DiskMeasurement {
                 Some((DiskPart::Package(digest), bytes))
             }),
     );
+    parts.extend(
+        entries(data.join("pacemaker/log-copies")).filter_map(|copies| {
+            let application = copies.file_name().to_str()?.parse().ok()?;
+            let bytes = heart::directory_size(&copies.path());
+            Some((
+                DiskPart::OldLogs(common::id::ApplicationId(application)),
+                bytes,
+            ))
+        }),
+    );
     DiskMeasurement {
         fill: heart::disk_fill(data),
         total: heart::directory_size(data),
