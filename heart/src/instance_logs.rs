@@ -18,22 +18,28 @@ use crate::clock::wall_clock;
 use crate::directories::{Directories, WorkDirectory};
 use crate::execute::Assignments;
 
-/// The time between two checks of the limits. In between, each shim keeps its own log within them.
+/// The time between two checks of the limits. In between, each shim keeps its own log within the size,
+/// and stops it from growing on a nearly full disk.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Consecutive lists overlap by this much, because the times of files are coarse.
 const LIST_OVERLAP: Span = Span::seconds(2);
 
 /// Records whose log this is, so that searches find it. A failure does not keep the instance from running.
 pub(crate) fn describe(directories: &Directories, assigned: &AssignedInstance) {
+    let directory = directories.instance(assigned.id).log();
+    if StoredLog::live(directory.clone(), &directories.logs()).is_some() {
+        return;
+    }
     let owner = LogOwner {
         application: assigned.subject.application_id,
         instance: assigned.id,
         instance_type: Some(assigned.instance_type.clone()),
         version: Some(assigned.subject.version),
         retention: assigned.logs.unwrap_or_default(),
+        is_settled: false,
         node: None,
     };
-    if let Err(error) = logs::write_owner(&directories.instance(assigned.id).log(), &owner) {
+    if let Err(error) = logs::write_owner(&directory, &owner) {
         tracing::warn!(instance = %assigned.id, %error, "could not record the owner of a log");
     }
 }
@@ -105,7 +111,13 @@ fn check(directories: &Directories, assignment: Option<&Assignment>) -> io::Resu
             describe(directories, assigned);
         }
     }
-    let all = changed(directories, Timestamp(0))?;
+    let mut all = changed(directories, Timestamp(0))?;
+    for log in &mut all {
+        // On a full disk, old lines must still be removed.
+        if let Err(error) = log.settle(wall_clock()) {
+            tracing::debug!(instance = %log.owner.instance, %error, "could not mark a log as settled");
+        }
+    }
     let room = logs::disk_share(directories.root());
     logs::enforce_retention(&all, wall_clock(), room)
 }

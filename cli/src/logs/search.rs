@@ -22,6 +22,9 @@ const REQUESTS_INTERVAL: Duration = Duration::from_secs(1);
 /// How far consecutive searches for requests overlap: routers write their lines late, and their clocks differ.
 const REQUESTS_OVERLAP: Span = Span::seconds(5);
 
+/// How far this computer's clock may be ahead of the routers'. If no requests come, each search reads this far back.
+const CLOCK_DIFFERENCE: Span = Span::seconds(60);
+
 /// The search that the arguments describe.
 pub(super) fn of(arguments: &LogsArguments) -> Result<LogSearch, CommandError> {
     let (since, until) = (arguments.since.as_deref(), arguments.until.as_deref());
@@ -152,7 +155,8 @@ pub(super) async fn follow_requests(
         if search.tail.take() == Some(0) {
             floor = Some(began);
         }
-        let newest = shown.last().map_or(began, |(time, _)| *time);
+        let newest = shown.last().map(|(time, _)| *time).unwrap_or_default();
+        let newest = newest.max(began.before(CLOCK_DIFFERENCE));
         search.since = search
             .since
             .max(floor)

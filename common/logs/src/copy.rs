@@ -7,13 +7,10 @@ use std::path::Path;
 use common::api::logs::{LogOwner, LogTimes};
 
 use crate::filter::Pattern;
-use crate::retention::disk_share;
+use crate::retention::is_disk_tight;
 use crate::segments::{Chunk, Segment, again_after_rotation, length, segments};
 use crate::stored::{StoredLog, write_owner};
 use crate::times::{SEGMENT_BYTES, TimeWriter, times_in};
-
-/// Copies leave this much of a disk free, or a tenth of a small one.
-const RESERVE_MAX_BYTES: u64 = 2 << 30;
 
 /// The times at which the lines of a chunk begin. If there are more than `limit` different ones, the chunk is cut.
 ///
@@ -42,8 +39,7 @@ pub fn times_of_lines(
 /// Adds a chunk to the copy of a log below `root`. Ignores a chunk that overlaps what the copy has.
 ///
 /// # Errors
-/// If the disk fails: the copy then ends somewhere in the chunk. Also if the disk is nearly full, because the rest is
-/// needed for more important data.
+/// If the disk fails: the copy then ends somewhere in the chunk. Also if the disk is nearly full.
 pub fn append_to_copy(
     root: &Path,
     owner: &LogOwner,
@@ -56,8 +52,7 @@ pub fn append_to_copy(
         return Ok(());
     }
     fs::create_dir_all(&directory)?;
-    let reserve = disk_share(root).min(RESERVE_MAX_BYTES);
-    if host::free_bytes(root).is_some_and(|free| free < reserve) {
+    if is_disk_tight(root) {
         return Err(io::ErrorKind::StorageFull.into());
     }
     write_owner(&directory, owner)?;

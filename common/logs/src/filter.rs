@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
 use common::api::logs::{LinePosition, LogLine};
 use common::time::Timestamp;
 use regex::bytes::{Regex, RegexBuilder};
 
 use crate::lines::after_last_line;
+use crate::stream::FoundLines;
 
 /// The most text that [`LastLines`] holds: over 3 KB for each of the most lines that can be asked for.
 const LAST_LINES_MAX_BYTES: usize = 32 << 20;
@@ -18,13 +19,13 @@ const LAST_LINES_MAX_BYTES: usize = 32 << 20;
 pub struct Pattern(Option<Regex>);
 
 impl Pattern {
-    /// No character of the text has a special meaning.
+    /// No character of the text has a special meaning. A line may change its color between words.
     ///
     /// # Errors
     /// If the text is far too long.
     pub fn new(text: Option<&str>) -> io::Result<Self> {
         let build = |text| {
-            let mut builder = RegexBuilder::new(&regex::escape(text));
+            let mut builder = RegexBuilder::new(&expression(text));
             builder.case_insensitive(true).build()
         };
         let regex = text.map(build).transpose();
@@ -56,6 +57,20 @@ impl Pattern {
     }
 }
 
+fn expression(text: &str) -> String {
+    let mut expression = String::new();
+    let mut previous: Option<char> = None;
+    for letter in text.chars() {
+        if previous.is_some_and(|previous| !previous.is_alphanumeric() || !letter.is_alphanumeric())
+        {
+            expression.push_str(r"(?-u:\x1b\[[0-9;]*m)*");
+        }
+        expression.push_str(&regex::escape(letter.encode_utf8(&mut [0; 4])));
+        previous = Some(letter);
+    }
+    expression
+}
+
 /// Keeps the newest of the lines that it is given.
 #[derive(Debug)]
 pub struct LastLines {
@@ -76,6 +91,23 @@ impl LastLines {
             bytes: 0,
             limit: limit as usize,
         }
+    }
+
+    /// A search that repeats `step`, which adds lines, until it breaks, and then yields the newest `limit` ones.
+    pub fn collect(
+        limit: u32,
+        mut step: impl FnMut(&mut Self) -> io::Result<ControlFlow<()>> + Send + 'static,
+    ) -> FoundLines {
+        let (mut last, mut is_complete) = (Self::new(limit), false);
+        Box::new(std::iter::from_fn(move || {
+            if is_complete {
+                return last.lines.pop_first().map(|(_, line)| Ok(Some(line)));
+            }
+            Some(step(&mut last).map(|flow| {
+                is_complete = flow.is_break();
+                None
+            }))
+        }))
     }
 
     /// Adds a line; false if it is too old to be kept.
@@ -111,7 +143,7 @@ mod tests {
 
     #[test]
     fn text_is_found_in_any_case_and_has_no_special_characters() {
-        let log = "an ERROR, error\nfine\nÜBEL [a.*]\nlast error";
+        let log = "an ERROR, error\nfine\nÜBEL [a.*]\n\x1b[31mWARN\x1b[0m: db\nlast error";
         let found = |text| {
             let pattern = Pattern::new(Some(text)).unwrap();
             let lines = pattern.lines_in(log.as_bytes());
@@ -121,6 +153,7 @@ mod tests {
         assert_eq!(found("Error"), ["an ERROR, error", "last error"]);
         assert_eq!(found("übel"), ["ÜBEL [a.*]"]);
         assert_eq!(found("[a.*]"), ["ÜBEL [a.*]"]);
+        assert_eq!(found("warn: db"), ["\x1b[31mWARN\x1b[0m: db"]);
         assert_eq!(found("f.ne"), [""; 0]);
     }
 }

@@ -37,11 +37,11 @@ pub struct Lines {
 /// # Errors
 /// If a segment is unreadable.
 pub fn read_lines(log_directory: &Path, after: u64, limit: usize) -> io::Result<Lines> {
-    read_with(log_directory, after, limit, |chunk| {
-        end_with_line(chunk, limit);
-        if chunk.bytes.len() < limit {
+    read_with(log_directory, after, limit, |chunk, is_last| {
+        if is_last && chunk.bytes.len() < limit {
             chunk.truncate(after_last_line(&chunk.bytes).unwrap_or(0));
         }
+        end_with_line(chunk, limit);
     })
 }
 
@@ -50,7 +50,7 @@ pub fn read_lines(log_directory: &Path, after: u64, limit: usize) -> io::Result<
 /// # Errors
 /// If a segment is unreadable.
 pub fn read_rest(log_directory: &Path, after: u64, limit: usize) -> io::Result<Lines> {
-    read_with(log_directory, after, limit, |chunk| {
+    read_with(log_directory, after, limit, |chunk, _| {
         end_with_line(chunk, limit);
     })
 }
@@ -59,12 +59,16 @@ fn read_with(
     log_directory: &Path,
     after: u64,
     limit: usize,
-    trim: impl Fn(&mut Chunk),
+    trim: impl Fn(&mut Chunk, bool),
 ) -> io::Result<Lines> {
     again_after_rotation(|| {
         let segments = segments(log_directory)?;
         let mut chunk = read_from(&segments, after, limit)?;
-        trim(&mut chunk);
+        // A line that ends at a gap will never be finished.
+        let is_last = segments
+            .last()
+            .is_none_or(|last| last.start <= chunk.next_offset);
+        trim(&mut chunk, is_last);
         Ok(Lines {
             lines: lines_of(&segments, &chunk, &Pattern::default())?,
             next_offset: chunk.next_offset,

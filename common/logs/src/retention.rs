@@ -6,6 +6,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
+use common::application::LogRetention;
 use common::time::Timestamp;
 use host::remove_if_present;
 
@@ -18,11 +19,21 @@ const SEGMENT_MIN_BYTES: u64 = 64 << 10;
 /// All logs together get one part in this many of their disk, whatever applications ask for.
 const DISK_PARTS: u64 = 10;
 
+/// Logs leave this much of a disk free, or their share of a small one.
+const RESERVE_MAX_BYTES: u64 = 2 << 30;
+
 /// The bytes that all logs on the disk of this directory may take.
 #[must_use]
 pub fn disk_share(directory: &Path) -> u64 {
     let sizes = host::used_bytes(directory).zip(host::free_bytes(directory));
     sizes.map_or(u64::MAX, |(used, free)| (used + free) / DISK_PARTS)
+}
+
+/// True if logs should not grow on the disk of this directory, because the rest is needed for more important data.
+#[must_use]
+pub fn is_disk_tight(directory: &Path) -> bool {
+    let reserve = disk_share(directory).min(RESERVE_MAX_BYTES);
+    host::free_bytes(directory).is_some_and(|free| free < reserve)
 }
 
 /// A segment with its age and size.
@@ -34,7 +45,7 @@ struct WeighedSegment {
     is_open: bool,
 }
 
-/// Applies the limits of each application's newest instance. If the logs still take more than `room`, the largest
+/// Applies the limits of each application. If the logs still take more than `room`, the largest
 /// ones shrink to the same size. Copies from different nodes are limited separately, like their originals.
 ///
 /// # Errors
@@ -47,8 +58,7 @@ pub fn enforce_retention(logs: &[StoredLog], now: Timestamp, room: u64) -> io::R
     }
     let mut applications = Vec::new();
     for logs in by_application.values() {
-        let newest = logs.iter().max_by_key(|log| log.owner.instance);
-        let retention = newest.map(|log| log.owner.retention).unwrap_or_default();
+        let retention = retention_of(logs);
         let mut all = Vec::new();
         for log in logs {
             match weigh(log) {
@@ -80,6 +90,21 @@ pub fn enforce_retention(logs: &[StoredLog], now: Timestamp, room: u64) -> io::R
         }
     }
     Ok(())
+}
+
+/// The most generous limits of the newest settled instance and those after it.
+fn retention_of(logs: &[&StoredLog]) -> LogRetention {
+    let owners = logs.iter().map(|log| &log.owner);
+    let settled = owners.clone().filter(|owner| owner.is_settled);
+    let settled = settled.map(|owner| owner.instance).max();
+    let recent = owners.filter(|owner| Some(owner.instance) >= settled);
+    let widest = recent
+        .map(|owner| owner.retention)
+        .reduce(|one, other| LogRetention {
+            bytes: one.bytes.max(other.bytes),
+            age: one.age.max(other.age),
+        });
+    widest.unwrap_or_default()
 }
 
 fn weigh(log: &StoredLog) -> io::Result<Vec<WeighedSegment>> {

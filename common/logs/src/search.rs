@@ -6,6 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 use std::io;
+use std::ops::ControlFlow;
 
 use common::api::logs::{LogLine, LogSearch};
 use common::time::Timestamp;
@@ -15,7 +16,7 @@ use crate::lines::{Line, after_last_line, end_with_line, lines_of};
 use crate::segments::{Segment, again_after_rotation, read_from, segments};
 use crate::stored::StoredLog;
 use crate::stream::FoundLines;
-use crate::times::{offset_at, times_in};
+use crate::times::{offset_after, offset_at, times_in};
 
 /// The bytes that are read at once, and so the longest line that is not split.
 const BLOCK_BYTES: usize = 128 << 10;
@@ -38,19 +39,24 @@ pub fn search(mut logs: Vec<StoredLog>, search: &LogSearch) -> io::Result<FoundL
     let Some(count) = search.tail else {
         return Ok(Box::new(Merge::new(cursors, pattern, search.clone())?));
     };
-    let mut last = LastLines::new(count);
+    let search = search.clone();
     // Later instances have the newer lines, so that most earlier ones need not be read.
-    for mut cursor in cursors.into_iter().rev() {
-        while cursor.start < cursor.end && last.wants(cursor.time_at(cursor.end - 1)?) {
-            let lines = cursor.take_last(&pattern)?.into_iter().rev();
-            for line in lines.filter(|line| search.covers(line.time)) {
-                if !last.push(cursor.describe(line)) {
-                    break;
-                }
+    Ok(LastLines::collect(count, move |last| {
+        let Some(cursor) = cursors.last_mut() else {
+            return Ok(ControlFlow::Break(()));
+        };
+        if cursor.start >= cursor.end || !last.wants(cursor.time_at(cursor.end - 1)?) {
+            cursors.pop();
+            return Ok(ControlFlow::Continue(()));
+        }
+        let lines = cursor.take_last(&pattern)?.into_iter().rev();
+        for line in lines.filter(|line| search.covers(line.time)) {
+            if !last.push(cursor.describe(line)) {
+                break;
             }
         }
-    }
-    Ok(Box::new(last.into_lines().map(Ok)))
+        Ok(ControlFlow::Continue(()))
+    }))
 }
 
 /// The part of a log that remains to be searched. Both ends are between lines.
@@ -71,10 +77,10 @@ impl Cursor {
         };
         (cursor.start, cursor.end) = cursor.read(|segments| {
             let length = read_from(segments, u64::MAX, 1)?.next_offset;
-            let at = |time| offset_at(segments, time);
-            let start = at(search.since.unwrap_or_default())?;
+            let start = offset_at(segments, search.since.unwrap_or_default())?;
             let start = start.map(|start| line_start(segments, start)).transpose()?;
-            let end = search.until.map(at).transpose()?.flatten();
+            let end = search.until.map(|until| offset_after(segments, until));
+            let end = end.transpose()?.flatten();
             let end = end.map(|end| line_end(segments, end)).transpose()?;
             Ok((start.unwrap_or(length), end.unwrap_or(length)))
         })?;
@@ -114,9 +120,17 @@ impl Cursor {
     fn take_last(&mut self, pattern: &Pattern) -> io::Result<Vec<Line>> {
         let (start, end) = (self.start, self.end);
         let (from, lines) = self.read(|segments| {
-            let from = line_start(segments, end.saturating_sub(BLOCK_BYTES as u64))?.max(start);
-            let length = usize::try_from(end.saturating_sub(from)).map_err(io::Error::other)?;
-            let mut chunk = read_from(segments, from, length)?;
+            let mut from = line_start(segments, end.saturating_sub(BLOCK_BYTES as u64))?.max(start);
+            let mut chunk = loop {
+                let length = usize::try_from(end.saturating_sub(from)).map_err(io::Error::other)?;
+                let chunk = read_from(segments, from, length)?;
+                let mut starts = segments.iter().map(|segment| segment.start);
+                // If the chunk ended at a gap, the output after the gap comes first.
+                match starts.find(|start| (chunk.next_offset + 1..end).contains(start)) {
+                    Some(after_gap) => from = after_gap,
+                    None => break chunk,
+                }
+            };
             // The read may have skipped removed output, and so ended late.
             chunk.truncate(usize::try_from(end.saturating_sub(chunk.start())).unwrap_or(0));
             Ok((from, lines_of(segments, &chunk, pattern)?))
@@ -187,30 +201,28 @@ impl Merge {
         })
     }
 
-    fn advance(&mut self) -> io::Result<Option<LogLine>> {
-        while let Some(Reverse((_, index))) = self.queue.pop() {
-            let (cursor, waiting) = &mut self.logs[index];
-            let line = waiting.pop_front();
-            while waiting.is_empty() && cursor.start < cursor.end {
-                *waiting = cursor.take_first(&self.pattern)?.into();
-                waiting.retain(|line| self.search.covers(line.time));
-            }
-            match waiting.front() {
-                Some(next) => self.queue.push(Reverse((next.time, index))),
-                None => waiting.shrink_to_fit(),
-            }
-            if let Some(line) = line {
-                return Ok(Some(cursor.describe(line)));
-            }
+    /// Takes the next line of a log, if it has one, and reads at most one block.
+    fn advance(&mut self, time: Timestamp, index: usize) -> io::Result<Option<LogLine>> {
+        let (cursor, waiting) = &mut self.logs[index];
+        let line = waiting.pop_front();
+        if waiting.is_empty() && cursor.start < cursor.end {
+            *waiting = cursor.take_first(&self.pattern)?.into();
+            waiting.retain(|line| self.search.covers(line.time));
         }
-        Ok(None)
+        match waiting.front() {
+            Some(next) => self.queue.push(Reverse((next.time, index))),
+            None if cursor.start < cursor.end => self.queue.push(Reverse((time, index))),
+            None => waiting.shrink_to_fit(),
+        }
+        Ok(line.map(|line| cursor.describe(line)))
     }
 }
 
 impl Iterator for Merge {
-    type Item = io::Result<LogLine>;
+    type Item = io::Result<Option<LogLine>>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.advance().transpose()
+        let Reverse((time, index)) = self.queue.pop()?;
+        Some(self.advance(time, index))
     }
 }

@@ -85,7 +85,7 @@ impl Segment {
 /// Reads at most `limit` bytes from the logical offset `after`.
 ///
 /// If older output than `after` has been removed, this reads from the oldest byte. If `after` is beyond the end, it
-/// reads nothing, and continues at the end. A log that does not exist is empty.
+/// reads nothing, and continues at the end. A log that does not exist is empty. A chunk ends at a gap.
 ///
 /// # Errors
 /// If a segment is unreadable.
@@ -119,10 +119,10 @@ pub fn offset_of_last_lines(log_directory: &Path, lines: u64) -> io::Result<u64>
 /// # Errors
 /// If the directory or its last segment is unreadable.
 pub fn length(log_directory: &Path) -> io::Result<u64> {
-    match segments(log_directory)?.last() {
+    again_after_rotation(|| match segments(log_directory)?.last() {
         Some(last) => Ok(last.start + fs::metadata(&last.path)?.len()),
         None => Ok(0),
-    }
+    })
 }
 
 /// The offset at which the line with the byte at `offset` begins. A carriage return also begins a line. If the
@@ -199,6 +199,9 @@ pub(crate) fn read_from(segments: &[Segment], after: u64, limit: usize) -> io::R
             .is_some_and(|next| next.start <= after);
         if ends_before {
             continue;
+        }
+        if !chunk.bytes.is_empty() && segment.start > chunk.next_offset {
+            break;
         }
         let file = File::open(&segment.path)?;
         let end = segment.start + file.metadata()?.len();
@@ -305,8 +308,9 @@ mod tests {
         let log = log_of(&[(0, "01"), (4, "4567")]);
 
         let chunk = read(log.path(), 0, 100).unwrap();
-        assert_eq!(chunk.bytes, b"014567");
-        assert_eq!(chunk.next_offset, 8);
+        assert_eq!(chunk.bytes, b"01");
+        let rest = read(log.path(), chunk.next_offset, 100).unwrap();
+        assert_eq!((rest.start(), rest.next_offset), (4, 8));
     }
 
     #[test]

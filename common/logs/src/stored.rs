@@ -7,8 +7,13 @@ use std::path::{Path, PathBuf};
 use common::api::logs::LogOwner;
 use common::application::LogRetention;
 use common::id::{ApplicationId, InstanceId};
+use common::time::{Span, Timestamp};
+
+use crate::times::timestamp;
 
 const OWNER: &str = "owner.json";
+/// Twice the time in which a version that keeps crashing is rolled back.
+const SETTLING_TIME: Span = Span::seconds(10 * 60);
 
 /// The log of one instance.
 #[derive(Clone, Debug)]
@@ -50,6 +55,7 @@ impl StoredLog {
             instance_type: None,
             version: None,
             retention: LogRetention::default(),
+            is_settled: false,
             node: None,
         };
         Some(Self {
@@ -80,6 +86,19 @@ impl StoredLog {
         Ok(places)
     }
 
+    /// Marks the log of an instance that still exists as [settled](LogOwner::is_settled) when it is old enough.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn settle(&mut self, now: Timestamp) -> io::Result<()> {
+        if self.owner.is_settled || self.moves_to.is_none() {
+            return Ok(());
+        }
+        let described = fs::metadata(self.directory.join(OWNER))?.modified()?;
+        self.owner.is_settled = now.since(timestamp(described)) >= SETTLING_TIME;
+        write_owner(&self.directory, &self.owner)
+    }
+
     /// The directory in which the log is at this moment.
     #[must_use]
     pub fn present_directory(&self) -> &Path {
@@ -102,10 +121,14 @@ pub fn write_owner(log_directory: &Path, owner: &LogOwner) -> io::Result<()> {
     if read_owner(log_directory).as_ref() == Some(owner) {
         return Ok(());
     }
-    match fs::create_dir(log_directory) {
-        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
-        Ok(()) | Err(_) => fs::write(log_directory.join(OWNER), serde_json::to_vec(owner)?),
+    if let Err(error) = fs::create_dir(log_directory)
+        && error.kind() != io::ErrorKind::AlreadyExists
+    {
+        return Err(error);
     }
+    let partial = log_directory.join("owner.partial");
+    fs::write(&partial, serde_json::to_vec(owner)?)?;
+    fs::rename(partial, log_directory.join(OWNER))
 }
 
 /// The paths in a directory; none if it does not exist.

@@ -1,6 +1,7 @@
 //! Turns the lines that a search finds into the body of a response.
 
 use std::io;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use common::api::logs::{LogEntry, LogLine};
@@ -10,11 +11,14 @@ use tokio::sync::Semaphore;
 /// The size of the pieces of a response.
 const PIECE_BYTES: usize = 64 << 10;
 
+/// How long a search runs before it gives way to others, and notices whether its reader is gone.
+const TURN: Duration = Duration::from_millis(50);
+
 /// The threads that search at the same time. The other cores belong to the applications.
 static SEARCHING: Semaphore = Semaphore::const_new(2);
 
-/// The result of a search, oldest first. Taking a line may block.
-pub type FoundLines = Box<dyn Iterator<Item = io::Result<LogLine>> + Send>;
+/// The result of a search, oldest first. Each step blocks only briefly, so it may end without a line.
+pub type FoundLines = Box<dyn Iterator<Item = io::Result<Option<LogLine>>> + Send>;
 
 /// Runs a search, and returns one JSON object per line. It advances only while the response is read, so a slow reader
 /// holds neither a thread nor much memory. A failure ends it with a warning.
@@ -25,7 +29,7 @@ pub fn json_lines(
         search().unwrap_or_else(|error| Box::new(std::iter::once(Err(error))))
     };
     let search: Box<dyn FnOnce() -> io::Result<FoundLines> + Send> = Box::new(search);
-    let lines: FoundLines = Box::new(std::iter::once(search).flat_map(begin));
+    let lines: FoundLines = Box::new(std::iter::once(search).flat_map(begin).fuse());
     stream::try_unfold(lines, |lines| async move {
         let permit = SEARCHING.acquire().await.map_err(io::Error::other)?;
         let piece = tokio::task::spawn_blocking(move || {
@@ -38,17 +42,20 @@ pub fn json_lines(
 
 fn next_piece(mut lines: FoundLines) -> io::Result<Option<(Bytes, FoundLines)>> {
     let mut piece = Vec::new();
-    while piece.len() < PIECE_BYTES {
+    let began = Instant::now();
+    while piece.len() < PIECE_BYTES && began.elapsed() < TURN {
         match lines.next() {
-            Some(Ok(line)) => serde_json::to_writer(&mut piece, &line)?,
+            Some(Ok(None)) => continue,
+            Some(Ok(Some(line))) => serde_json::to_writer(&mut piece, &line)?,
             Some(Err(error)) => {
                 let warning = format!("could not read a log: {error}");
                 serde_json::to_writer(&mut piece, &LogEntry::Warning { warning })?;
                 lines = Box::new(std::iter::empty());
             }
+            None if piece.is_empty() => return Ok(None),
             None => break,
         }
         piece.push(b'\n');
     }
-    Ok((!piece.is_empty()).then(|| (piece.into(), lines)))
+    Ok(Some((piece.into(), lines)))
 }

@@ -145,7 +145,7 @@ impl TimeWriter {
     }
 }
 
-fn timestamp(time: SystemTime) -> Timestamp {
+pub(crate) fn timestamp(time: SystemTime) -> Timestamp {
     let since = time.duration_since(SystemTime::UNIX_EPOCH);
     Timestamp(u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX))
 }
@@ -193,6 +193,23 @@ pub(crate) fn offset_at(segments: &[Segment], time: Timestamp) -> io::Result<Opt
         return Ok(Some(offset.max(segment.start)));
     }
     Ok(None)
+}
+
+/// An offset after all output that was written before `time`; none for the end of the log.
+///
+/// This is the end of a segment, and is searched from the back, so that a clock that was once ahead hides nothing.
+pub(crate) fn offset_after(segments: &[Segment], time: Timestamp) -> io::Result<Option<u64>> {
+    let mut end = None;
+    for segment in segments.iter().rev() {
+        let first = Marks::open(segment)?
+            .map(|marks| marks.get(0))
+            .transpose()?;
+        if first.is_some_and(|(_, first)| first < time) || last_time(segment)? < time {
+            break;
+        }
+        end = Some(segment.start);
+    }
+    Ok(end)
 }
 
 #[cfg(test)]

@@ -44,7 +44,7 @@ pub const LOG_TIMES: &str = "pm-log-times";
 /// The most times in a response: they fit into the 16 KiB that HTTP libraries allow for headers.
 pub const TIMES_MAX: usize = 700;
 /// The number of times that clients ask for: they fit into the 4 KiB that proxies allow for headers.
-pub const CLIENT_TIMES_MAX: usize = 128;
+pub const CLIENT_TIMES_MAX: usize = 250;
 /// The largest [`LogSearch::tail`], because these lines are held in memory.
 pub const TAIL_MAX: u32 = 10_000;
 /// The longest text to search for, in bytes.
@@ -220,6 +220,9 @@ pub struct LogOwner {
     pub version: Option<VersionNumber>,
     /// The limits of that version.
     pub retention: LogRetention,
+    /// True once the instance has run for a while. Only then do its limits replace those of older instances, so that a
+    /// failed deployment removes nothing.
+    pub is_settled: bool,
     /// For a copy, the node with the original.
     pub node: Option<NodeId>,
 }

@@ -24,19 +24,17 @@ pub(crate) use writer::{Step, Writer, append_line};
 pub struct LogLimits {
     /// The length at which a segment ends and the next one starts.
     pub segment_bytes: u64,
-    /// How many segments to keep, including the current one; at least one.
+    /// How many full segments to keep, including the current one; at least one.
     pub segments: u32,
 }
 
 impl From<LogRetention> for LogLimits {
-    /// The limits that hold even without a heart, which enforces the exact ones for the whole application. Each day
-    /// may end a segment early.
+    /// The size that holds even without a heart, which enforces both limits for the whole application.
     fn from(retention: LogRetention) -> Self {
         let full = retention.bytes.div_ceil(logs::SEGMENT_BYTES);
-        let early = retention.age.0.div_ceil(logs::SEGMENT_SPAN.0);
         Self {
             segment_bytes: logs::SEGMENT_BYTES,
-            segments: u32::try_from(full.max(early) + 1).unwrap_or(u32::MAX),
+            segments: u32::try_from(full + 1).unwrap_or(u32::MAX),
         }
     }
 }

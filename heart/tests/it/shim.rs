@@ -38,14 +38,15 @@ fn output_is_kept_across_rotation_without_a_gap() {
     let chunk = log::read(&run.log(), 0, usize::MAX >> 1).unwrap();
     assert_eq!(String::from_utf8(chunk.bytes).unwrap(), expected);
     assert_eq!(chunk.next_offset, expected.len() as u64);
-    assert!(fs::read_dir(run.log()).unwrap().count() > 40);
+    assert!(logs::segments(&run.log()).unwrap().len() > 40);
 
     // A second run of the instance continues the same log, and what is kept is bounded.
     specification.log_limits.segments = 3;
     run.start(&specification);
     run.wait_exit();
 
-    assert_eq!(fs::read_dir(run.log()).unwrap().count(), 3);
+    // Each segment has a file of times.
+    assert_eq!(fs::read_dir(run.log()).unwrap().count(), 2 * 3);
     assert_eq!(log::length(&run.log()).unwrap(), 2 * expected.len() as u64);
     let last = log::offset_of_last_lines(&run.log(), 2).unwrap();
     assert_eq!(

@@ -81,7 +81,7 @@ async fn a_search_merges_instances_and_versions_by_time() -> Result<()> {
         ["saw /Page-1", "saw /page-2", "saw /page-3", "saw /page-4"]
     );
     assert_eq!(found[0], recent[0]);
-    assert_eq!(found[3]["version"], 2);
+    assert_eq!([&found[0]["version"], &found[3]["version"]], [1, 3]);
     let plain = dev
         .pm(&["logs", "shop", "--grep", "page", "-n", "3"])
         .await?

@@ -55,7 +55,7 @@ impl InstanceLines {
             ..LogLine::default()
         });
         let lines = lines.filter(|line| {
-            self.wanted.is_empty() || line.line.to_lowercase().contains(&self.wanted)
+            self.wanted.is_empty() || readable(&line.line).to_lowercase().contains(&self.wanted)
         });
         (
             lines.collect(),

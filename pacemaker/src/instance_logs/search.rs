@@ -71,14 +71,21 @@ impl InstanceLogs {
         let lookup = LogSearch {
             requests: true,
             grep: Some(format!(" id={id}")),
-            tail: Some(1),
             ..LogSearch::default()
         };
         let mut found = self.clone().search(application, lookup);
         let mut warnings = String::new();
         let line = loop {
             match found.next().await {
-                Some(LogEntry::Line(line)) => break line,
+                Some(LogEntry::Line(line)) => {
+                    if line
+                        .request
+                        .as_ref()
+                        .is_some_and(|request| request.request_id == id)
+                    {
+                        break line;
+                    }
+                }
                 Some(LogEntry::Warning { warning }) => warnings.extend(["; ", &warning]),
                 None => return Err(warnings),
             }
@@ -149,10 +156,8 @@ impl InstanceLogs {
             let name = format!("the copies on node {member}");
             match reply {
                 Ok(entries) => answers.all.push(NodeAnswer::new(name, entries)),
-                // Its copies matter only if an original is missing too.
-                Err(_) if answers.warnings.is_empty() => {}
                 Err(why) => answers.warnings.push(format!(
-                    "node {member} {why}: its copies of other logs are missing"
+                    "node {member} {why}: its copies of the logs of lost machines are missing"
                 )),
             }
         }

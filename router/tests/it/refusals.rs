@@ -166,7 +166,9 @@ async fn every_refusal_says_why_and_is_logged() {
         let answer = wire.read_answer().await.expect(code);
         let found = (answer.status, answer.header("x-pm-router-error"));
         assert_eq!(found, (*status, Some(*code)), "{}", request.escape_ascii());
-        assert!(answer.body.ends_with(b"."), "a sentence");
+        let id = answer.header("x-request-id");
+        let end = id.map_or_else(|| ".".to_owned(), |id| format!(".\n\nRequest ID: {id}\n"));
+        assert!(answer.body.ends_with(end.as_bytes()), "a sentence");
         let count = format!("pm_router_refusals_total{{code=\"{code}\"}}");
         assert!(world.metric(&count) > 0.0, "{code} is not counted");
     }

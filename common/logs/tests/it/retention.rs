@@ -74,3 +74,26 @@ fn on_a_small_disk_the_largest_logs_shrink() {
     let left = logs.each_ref().map(segments_left);
     assert_eq!(left, [vec![6, 7, 8], vec![0], vec![4, 5, 6]]);
 }
+
+#[test]
+fn lower_limits_apply_only_once_their_version_has_lasted() {
+    let root = tempfile::tempdir().unwrap();
+    let mut new = owner(1, 2);
+    (new.retention.bytes, new.is_settled) = (2 * STORED, false);
+    let mut logs = [daily(&root, &owner(1, 1), 1..5), daily(&root, &new, 5..6)];
+    logs[1].moves_to = Some(root.path().join("elsewhere"));
+
+    logs[1].settle(Timestamp(0)).unwrap();
+    enforce_retention(&logs, Timestamp(7 * DAY), u64::MAX).unwrap();
+    assert_eq!(segments_left(&logs[0]).len(), 4);
+
+    logs[1].settle(Timestamp(u64::MAX)).unwrap();
+    enforce_retention(&logs, Timestamp(7 * DAY), u64::MAX).unwrap();
+    assert_eq!(segments_left(&logs[0]), [3]);
+    assert!(
+        StoredLog::at(logs[1].directory.clone())
+            .unwrap()
+            .owner
+            .is_settled
+    );
+}

@@ -9,7 +9,7 @@ use crate::support::{owner, store};
 
 fn found(logs: &[StoredLog], search: &LogSearch) -> Vec<LogLine> {
     let lines = logs::search(logs.to_vec(), search).unwrap();
-    lines.map(Result::unwrap).collect()
+    lines.filter_map(Result::unwrap).collect()
 }
 
 fn texts(logs: &[StoredLog], search: &LogSearch) -> Vec<String> {
@@ -118,15 +118,16 @@ fn a_search_continues_when_its_log_is_rotated_and_moved() {
     let mut log = store(root.path(), &owner(1, 1), 100_000, written);
     let (live, kept) = (log.directory.clone(), root.path().join("kept"));
     log.moves_to = Some(kept.clone());
-    let mut lines = logs::search(vec![log], &LogSearch::default()).unwrap();
-    assert!(lines.next().unwrap().unwrap().line.starts_with("1 0 "));
+    let lines = logs::search(vec![log], &LogSearch::default()).unwrap();
+    let mut lines = lines.filter_map(Result::unwrap);
+    assert!(lines.next().unwrap().line.starts_with("1 0 "));
 
     for segment in &logs::segments(&live).unwrap()[..2] {
         segment.remove().unwrap();
     }
     std::fs::rename(live, kept).unwrap();
 
-    assert!(lines.last().unwrap().unwrap().line.starts_with("1 3999 "));
+    assert!(lines.last().unwrap().line.starts_with("1 3999 "));
 }
 
 #[test]
@@ -164,4 +165,53 @@ fn a_copy_has_the_same_lines_and_times() {
     let copy = StoredLog::of_application(copies.path(), log.owner.application).unwrap();
     let everything = LogSearch::default();
     assert!(found(&copy, &everything) == found(&[log], &everything));
+}
+
+#[test]
+fn a_gap_loses_only_its_own_lines() {
+    let root = tempfile::tempdir().unwrap();
+    let written = (1..=6).map(|number| (number * 100, format!("line {number}\n")));
+    let log = [store(root.path(), &owner(1, 1), 12, written)];
+    logs::segments(&log[0].directory).unwrap()[1]
+        .remove()
+        .unwrap();
+
+    for tail in [None, Some(100)] {
+        let lines = found(
+            &log,
+            &LogSearch {
+                tail,
+                ..LogSearch::default()
+            },
+        );
+        let lines: Vec<_> = lines
+            .iter()
+            .map(|line| (line.time.0, line.line.as_str()))
+            .collect();
+        assert_eq!(
+            lines,
+            [
+                (100, "line 1"),
+                (200, "line "),
+                (400, "e 4"),
+                (500, "line 5"),
+                (600, "line 6")
+            ]
+        );
+    }
+    let before_gap = logs::read_lines(&log[0].directory, 0, 100).unwrap();
+    assert_eq!(before_gap.next_offset, 12);
+}
+
+#[test]
+fn a_clock_that_was_ahead_hides_no_later_lines() {
+    let root = tempfile::tempdir().unwrap();
+    let written = [100, 9000, 9100, 9200, 300, 400].map(|time| (time, format!("{time:04}\n")));
+    let log = [store(root.path(), &owner(1, 1), 10, written)];
+    let search = LogSearch {
+        until: Some(Timestamp(350)),
+        ..LogSearch::default()
+    };
+
+    assert_eq!(texts(&log, &search), ["0100", "0300"]);
 }

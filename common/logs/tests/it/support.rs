@@ -17,6 +17,7 @@ pub(crate) fn owner(application: u64, instance: u64) -> LogOwner {
         instance_type: Some("web".parse().unwrap()),
         version: Some(VersionNumber(1)),
         retention: LogRetention::default(),
+        is_settled: true,
         node: None,
     }
 }

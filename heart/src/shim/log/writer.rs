@@ -27,6 +27,9 @@ const STEP_BYTES: u64 = 1 << 20;
 /// The most to read at once when masking secrets: the capacity of a pipe.
 const MASKED_STEP_BYTES: usize = 64 << 10;
 
+/// The output that is kept even on a nearly full disk: a few minutes of a chatty application.
+const ALWAYS_KEPT_BYTES: u64 = 12 << 20;
+
 /// Writes the log of an instance. There must be only one writer at a time.
 #[derive(Debug)]
 pub(crate) struct Writer {
@@ -85,7 +88,7 @@ impl Writer {
         let start = segments(directory)?.last().map_or(0, |last| last.start);
         let (file, times) = open_segment(&Segment::at(directory, start))?;
         let written = file.metadata()?.len();
-        let mut writer = Self {
+        Ok(Self {
             directory: directory.to_owned(),
             limits,
             file,
@@ -93,9 +96,7 @@ impl Writer {
             start,
             written,
             masking: None,
-        };
-        writer.remove_old()?;
-        Ok(writer)
+        })
     }
 
     /// Masks these texts in all further output.
@@ -196,12 +197,19 @@ impl Writer {
         self.remove_old()
     }
 
-    fn remove_old(&mut self) -> io::Result<()> {
-        let kept = usize::try_from(self.limits.segments.max(1)).unwrap_or(usize::MAX);
+    /// Counts bytes, because the segments of a quiet instance end early.
+    fn remove_old(&self) -> io::Result<()> {
+        let closed = u64::from(self.limits.segments.saturating_sub(1));
+        let mut kept = closed.saturating_mul(self.limits.segment_bytes);
         let all = segments(&self.directory)?;
-        let surplus = all.len().saturating_sub(kept);
-        for segment in all.iter().take(surplus) {
-            segment.remove()?;
+        if let Some(second) = all.get(1).filter(|_| logs::is_disk_tight(&self.directory)) {
+            // The oldest segment makes room for the new one.
+            kept = kept.min((self.start - second.start).max(ALWAYS_KEPT_BYTES));
+        }
+        for (segment, next) in all.iter().zip(all.iter().skip(1)) {
+            if self.start - next.start >= kept {
+                segment.remove()?;
+            }
         }
         Ok(())
     }

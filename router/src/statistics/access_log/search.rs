@@ -5,6 +5,7 @@
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
+use std::ops::ControlFlow;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
@@ -59,24 +60,26 @@ pub(crate) fn search(directory: &Path, asked: NodeLogSearch) -> io::Result<Found
     let Some(count) = filter.search.tail else {
         return Ok(Box::new(windows.into_iter().flat_map(
             move |window| match filter.apply(&window) {
-                Ok(lines) => lines.into_iter().map(Ok).collect(),
+                Ok(lines) => lines.into_iter().map(Some).chain([None]).map(Ok).collect(),
                 Err(error) => vec![Err(error)],
             },
         )));
     };
-    let mut last = LastLines::new(count);
-    for window in windows.iter().rev() {
-        for line in filter.apply(window)? {
+    Ok(LastLines::collect(count, move |last| {
+        let Some(window) = windows.pop() else {
+            return Ok(ControlFlow::Break(()));
+        };
+        for line in filter.apply(&window)? {
             last.push(line);
         }
         if window
             .time()
             .is_some_and(|time| !last.wants(time.after(DISORDER)))
         {
-            break;
+            windows.clear();
         }
-    }
-    Ok(Box::new(last.into_lines().map(Ok)))
+        Ok(ControlFlow::Continue(()))
+    }))
 }
 
 /// All windows, oldest first. Their files stay open, so a rotation does not disturb the search.
@@ -234,7 +237,10 @@ mod tests {
             except: [].into(),
         };
         let lines = search(log.path(), asked).unwrap();
-        lines.map(|line| line.unwrap().time.0 / 10).collect()
+        lines
+            .filter_map(Result::unwrap)
+            .map(|line| line.time.0 / 10)
+            .collect()
     }
 
     #[test]

@@ -70,6 +70,9 @@ async fn show(visitor: Visitor, id: ApplicationId, filter: Filter) -> PageResult
             found.warnings.push(format!("{}: {why}", source.label()));
             (Vec::new(), TAIL)
         });
+        if let Some(first) = lines.first().filter(|_| lines.len() >= tail as usize) {
+            found.complete_from = found.complete_from.max(Some(first.time));
+        }
         found.lines.extend(lines);
         positions.0.insert(source.instance, offset);
     }
@@ -135,6 +138,7 @@ fn tools(shown: &ApplicationPage, filter: &Filter, found: &FoundLines) -> Markup
         (Some(first), Some(last)) if first.time < last.time => Some(first.time.after(Span(1))),
         (first, _) => first.map(|first| first.time),
     };
+    let earlier = earlier.max(found.complete_from.map(|time| time.after(Span(1))));
     html! {
         div .inline {
             @if search::is_live(filter) { button type="button" data-pause hidden { "Pause" } }

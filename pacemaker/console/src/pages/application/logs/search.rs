@@ -24,6 +24,8 @@ const PIECE_LINES: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct FoundLines {
     pub(super) lines: Vec<LogLine>,
+    /// If only the last lines of each instance were read, the time from which none are left out.
+    pub(super) complete_from: Option<Timestamp>,
     /// The logs that are missing, and why.
     pub(super) warnings: Vec<String>,
 }
