@@ -28,6 +28,7 @@ mod init;
 mod job;
 mod keep;
 mod last_output;
+mod log_drain;
 mod login;
 mod logs;
 mod man_pages;

@@ -15,9 +15,9 @@ use crate::error::CommandError;
 use crate::output::Output;
 use crate::{
     access, agent, audit, cert, cluster, completions, console, cron, delete, deploy, dev, domain,
-    env, git, init, job, keep, login, logs, man_pages, node, notify, offer, promote, release,
-    repository, restart, rollback, route, run, runtime, scale, service, status, token, top, user,
-    validate, version, what_if, why, workspace,
+    env, git, init, job, keep, log_drain, login, logs, man_pages, node, notify, offer, promote,
+    release, repository, restart, rollback, route, run, runtime, scale, service, status, token,
+    top, user, validate, version, what_if, why, workspace,
 };
 
 /// Output and exit codes, explained once in `pm --help`.
@@ -120,6 +120,9 @@ pub(crate) enum Verb {
     Scale(scale::ScaleArguments),
     /// Show an application's logs.
     Logs(logs::LogsArguments),
+    /// Send an application's logs to a syslog server or an HTTP endpoint.
+    #[command(subcommand)]
+    LogDrain(log_drain::LogDrainVerb),
     /// List, show, follow and abort jobs.
     #[command(subcommand)]
     Job(job::JobVerb),
@@ -199,6 +202,7 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> Result<(), CommandEr
         Verb::Delete(verb) => connected(global, &verb, delete::run),
         Verb::Scale(verb) => connected(global, &verb, scale::run),
         Verb::Logs(verb) => connected(global, &verb, logs::run),
+        Verb::LogDrain(verb) => connected(global, &verb, log_drain::run),
         Verb::Job(verb) => connected(global, &verb, job::run),
         Verb::Cron(verb) => connected(global, &verb, cron::run),
         Verb::Route(verb) => connected(global, &verb, route::run),

@@ -18,6 +18,7 @@ pub mod imports;
 pub mod instances;
 pub mod jobs;
 pub mod keep;
+pub mod log_drains;
 pub mod logs;
 pub mod moves;
 pub mod nodes;

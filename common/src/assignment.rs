@@ -9,11 +9,12 @@ use serde_json::Value;
 use crate::application::{HealthSpec, Limits, RuntimeSpec, ServiceSpec, ShellScript, StopSpec};
 use crate::digest::Digest;
 use crate::id::{
-    ApplicationId, ApplicationName, Generation, InstanceId, InstanceTypeName, JobId, NodeId,
-    ServiceName, VersionId, VersionNumber, WorkspaceStub,
+    ApplicationId, ApplicationName, Generation, InstanceId, InstanceTypeName, JobId, LogDrainId,
+    NodeId, ServiceName, VersionId, VersionNumber, WorkspaceStub,
 };
 use crate::instance::{Failure, InstanceGoal, InstanceState};
 use crate::keep::{AssignedKeep, UnkeptFiles};
+use crate::log_drain::{AssignedLogDrain, LogDrainStatus};
 use crate::protocol::ProtocolVersion;
 use crate::public_url::RouterPorts;
 use crate::secret::{Hidden, Secret};
@@ -52,6 +53,9 @@ pub struct Assignment {
     /// The directories of recently deleted services, named as in [`directory_name`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deleted_directories: Vec<(ApplicationId, String)>,
+    /// The log drains of the applications that have, or had, instances on the node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub log_drains: Vec<AssignedLogDrain>,
 }
 
 /// Precedes the number of deletions in the name of a directory. Service names cannot contain it.
@@ -340,6 +344,9 @@ pub struct HeartReport {
     /// The instances whose queue of connections was full in the last seconds.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub overloaded: BTreeSet<InstanceId>,
+    /// The status of each log drain on this node.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub log_drains: BTreeMap<LogDrainId, LogDrainStatus>,
     /// The heart's protocol version.
     #[serde(
         rename = "release",

@@ -88,6 +88,10 @@ numeric_id!(
     ChannelId
 );
 numeric_id!(
+    /// The ID of a log drain.
+    LogDrainId
+);
+numeric_id!(
     /// The number of a version within its application: 1, 2, 3…
     VersionNumber
 );

@@ -28,6 +28,7 @@ pub mod job;
 pub mod join_token;
 pub mod keep;
 pub mod launch;
+pub mod log_drain;
 pub mod manifest;
 pub mod metrics;
 pub mod network;

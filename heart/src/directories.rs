@@ -1,7 +1,7 @@
 //! The paths of all files in the heart's data directory.
 //!
 //! ```text
-//! <data>/journal.redb, assignment.json, assignment.new.json, secrets.key, lease, lock, reserve
+//! <data>/journal.redb, assignment.json, assignment.new.json, secrets.key, lease, lock, reserve, log-drains.json
 //! <data>/packages/<digest>/{tree,about.json}   <data>/packages/partial/…
 //! <data>/trees/<version>-<digest>-<user>
 //! <data>/instances/<id>/{tree,layer,run,startup,keep,keep.json,log,tmp,bin}, or `code` in place of `tree` and `layer`
@@ -63,6 +63,11 @@ impl Directories {
     /// The file that says until when exclusive instances may run; see `shim::lease`.
     pub(crate) fn lease(&self) -> PathBuf {
         self.root.join("lease")
+    }
+
+    /// The file that says how far each log has been sent to each drain.
+    pub(crate) fn log_drains(&self) -> PathBuf {
+        self.root.join("log-drains.json")
     }
 
     /// The file that names the boot in which the disk failed to write something.

@@ -168,6 +168,7 @@ impl Follower {
         let nothing = Arc::new(Assignment {
             instances: Vec::new(),
             builds: Vec::new(),
+            log_drains: Vec::new(),
             ..(*held).clone()
         });
         kept.write(&nothing).await;
@@ -178,7 +179,9 @@ impl Follower {
 }
 
 fn is_empty(assignment: &Assignment) -> bool {
-    assignment.instances.is_empty() && assignment.builds.is_empty()
+    assignment.instances.is_empty()
+        && assignment.builds.is_empty()
+        && assignment.log_drains.is_empty()
 }
 
 /// How an assignment relates to the current one.

@@ -14,6 +14,7 @@
 //! | `sync` | assignments, events, deadlines | actions, the journal, a snapshot |
 //! | tasks of `execute` and `build` | one action | events |
 //! | `report` | the snapshot | the pacemaker |
+//! | `log_drains` | the assignment, the logs of instances | the receivers of drains, `report` |
 //! | the journal's thread | changed entries | who waits for the disk |
 //!
 //! Decisions are made in [`plan`] and [`local`], which are pure. Applications run under [`shim`]s and do not notice
@@ -56,6 +57,7 @@ mod keep_lease;
 mod kept_assignment;
 mod kept_logs;
 mod listening;
+mod log_drains;
 mod metrics;
 mod removal;
 mod report;

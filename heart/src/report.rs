@@ -22,6 +22,7 @@ use crate::contact::{PacemakerContext, REMOVED_PAUSE, node_ttl};
 use crate::crash_point::CrashPoint;
 use crate::execute::Assignments;
 use crate::keep_lease::LeaseKeeper;
+use crate::log_drains::DrainStatuses;
 use crate::metrics::Metrics;
 use crate::sandbox::Usages;
 use crate::server::watch_programs;
@@ -48,6 +49,8 @@ pub(crate) struct Reporter {
     pub(crate) isolation: Isolation,
     /// Names the managed servers whose programs are watched.
     pub(crate) assignments: Assignments,
+    /// The status of each log drain.
+    pub(crate) log_drains: watch::Receiver<DrainStatuses>,
 }
 
 impl Reporter {
@@ -98,6 +101,7 @@ impl Reporter {
                     load: load::read(self.talking.directories.root()),
                     isolation: Some(self.isolation.clone()),
                     missing_programs: missing.borrow().clone(),
+                    log_drains: self.log_drains.borrow().clone(),
                     protocol: ProtocolVersion::THIS,
                 }),
                 router: None,

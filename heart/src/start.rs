@@ -32,6 +32,7 @@ use crate::keep_lease::LeaseKeeper;
 use crate::kept_assignment;
 use crate::local::journal::{self, Journal};
 use crate::local::{Condition, Local};
+use crate::log_drains::{DrainStatuses, LogDrains};
 use crate::metrics::{Metrics, UsageCollector, count};
 use crate::ports::Ports;
 use crate::report::Reporter;
@@ -147,11 +148,13 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         key: found.key,
     };
     let (watched, usages) = UsageMonitor::new(executor.clone(), snapshot.clone());
+    let log_drains = LogDrains::new(talking.directories.clone(), assignments.clone());
     let told = Observations {
         metrics,
         snapshot,
         usages,
         assignments: assignments.clone(),
+        log_drains: log_drains.statuses(),
         silence: Arc::clone(&contact),
         clock,
     };
@@ -178,6 +181,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
     let tasks = Tasks {
         follower,
         watched,
+        log_drains,
         reporter,
         sync,
         executor,
@@ -206,6 +210,7 @@ struct Observations {
     snapshot: watch::Receiver<Snapshot>,
     usages: watch::Receiver<Arc<Usages>>,
     assignments: Assignments,
+    log_drains: watch::Receiver<DrainStatuses>,
     silence: Arc<Contact>,
     clock: Clock,
 }
@@ -227,6 +232,7 @@ impl Observations {
             usages: self.usages.clone(),
             isolation: planner.isolation(),
             assignments: self.assignments.clone(),
+            log_drains: self.log_drains.clone(),
         }
     }
 
@@ -289,6 +295,7 @@ fn talking(
 struct Tasks {
     follower: Follower,
     watched: UsageMonitor,
+    log_drains: LogDrains,
     reporter: Reporter,
     sync: Sync,
     executor: Executor,
@@ -303,6 +310,7 @@ impl Tasks {
         tasks.spawn(self.follower.run());
         tasks.spawn(self.reporter.run());
         tasks.spawn(self.watched.run());
+        tasks.spawn(self.log_drains.run(self.ending.clone()));
         tasks.spawn(self.sync.run());
         let mut outcome = tasks.join_next().await.unwrap_or(Ok(()));
         self.ending.cancel();

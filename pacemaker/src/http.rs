@@ -26,6 +26,7 @@ mod jobs;
 mod join;
 mod keep;
 mod listen;
+mod log_drains;
 mod moves;
 mod nodes;
 mod notifications;

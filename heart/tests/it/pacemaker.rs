@@ -91,6 +91,7 @@ impl Pacemaker {
             builds: Vec::new(),
             deleted_applications: Vec::new(),
             deleted_directories: Vec::new(),
+            log_drains: Vec::new(),
         };
         let shared = Arc::new(Shared {
             assignment: watch::Sender::new(empty),

@@ -26,6 +26,8 @@ pub struct DevOptions {
     pub hosts: Vec<String>,
     /// A directory that the cluster sees as `/usr/lib/postgresql`; not together with `hosts`. The test must run as root.
     pub postgres: Option<PathBuf>,
+    /// A file with the certificates that the cluster trusts, instead of those of the system.
+    pub trusted: Option<PathBuf>,
 }
 
 /// Shell commands that run before `pm`, in a private mount namespace, to replace a file or a directory.
@@ -66,6 +68,9 @@ impl DevOptions {
                 .env("PATH", "/usr/local/bin:/usr/bin:/bin")
                 .env("HOME", &home)
                 .current_dir(&home);
+        }
+        if let Some(file) = &self.trusted {
+            command.env("SSL_CERT_FILE", file);
         }
         Ok(command)
     }

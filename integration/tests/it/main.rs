@@ -51,6 +51,8 @@ mod last_words;
 #[cfg(test)]
 mod leaks;
 #[cfg(test)]
+mod log_drains;
+#[cfg(test)]
 mod login;
 #[cfg(test)]
 mod metrics;

@@ -61,3 +61,11 @@ pub(crate) fn is_alive(pid: u32) -> bool {
             .starts_with(" Z")
     })
 }
+
+/// Writes `certificate.pem`, a self-signed certificate for `localhost`, and its `key.pem`.
+pub(crate) fn write_certificate(directory: &Path) -> Result<()> {
+    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
+    std::fs::write(directory.join("certificate.pem"), made.cert.pem())?;
+    std::fs::write(directory.join("key.pem"), made.signing_key.serialize_pem())?;
+    Ok(())
+}

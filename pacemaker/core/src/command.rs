@@ -65,6 +65,7 @@ commands! {
     instances::moving { MoveInstance }
     jobs::abort { AbortJob }
     jobs::run { StartRun }
+    log_drains { AddLogDrain, RemoveLogDrain }
     nodes::describe { DescribeNode, RegisterNode }
     nodes::drain { DrainNode, UndrainNode, RemoveNode }
     nodes::join { CreateJoinToken, JoinNode }

@@ -31,6 +31,7 @@ pub mod instances;
 pub mod jobs;
 pub mod limits;
 mod log_command;
+mod log_drains;
 pub mod nodes;
 pub mod notifications;
 pub mod people;

@@ -165,3 +165,5 @@ pub const CHANNELS_PER_AUTHOR_MAX: usize = 50;
 pub const OUTBOX_MAX: usize = 50;
 /// Problems that are reported at the same time. Further ones wait until some are over.
 pub const INCIDENTS_MAX: usize = 2_000;
+/// Log drains of one application. Each reads all of its output, and has a connection from each of its nodes.
+pub const LOG_DRAINS_PER_APPLICATION_MAX: usize = 5;

@@ -28,6 +28,7 @@ use crate::records::cluster::{Cluster, ClusterSettings, Counters, TokenRole};
 use crate::records::crons::{CronIndex, CronRun, Shortages};
 use crate::records::instances::Instance;
 use crate::records::jobs::JobRecord;
+use crate::records::log_drains::LogDrains;
 use crate::records::nodes::{JoinGrant, NodeBrief, NodeRecord};
 use crate::records::notifications::Notifications;
 use crate::records::outcome::Outcome;
@@ -140,6 +141,9 @@ pub struct State {
     /// Channels for notifications, and their messages.
     #[serde(default, skip_serializing_if = "Notifications::are_none")]
     pub(crate) notifications: Notifications,
+    /// The log drains of applications.
+    #[serde(default, skip_serializing_if = "LogDrains::are_none")]
+    pub(crate) log_drains: LogDrains,
     /// The audit log, newest last.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
     pub(crate) changes: VecDeque<Change>,

@@ -175,6 +175,7 @@ impl<'a> Transition<'a> {
         let (id, application) = (instance.id, instance.application);
         self.note_instance(id);
         self.note_node(instance.node);
+        self.assign_log_drains(application, instance.node);
         self.applications.insert(application);
         if let Some(node) = self.state.nodes.get_mut(&instance.node) {
             node.instances.insert(id);
@@ -233,6 +234,7 @@ impl<'a> Transition<'a> {
     pub(crate) fn remove_application_record(&mut self, id: ApplicationId) {
         self.placing = None;
         self.rewritten.insert(id);
+        self.remove_log_drains(id, |_| true);
         if let Some(application) = self.state.applications.remove(&id) {
             let changed = (application.changed, id);
             self.state.changed_applications.remove(&changed);

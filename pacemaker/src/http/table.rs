@@ -3,9 +3,9 @@
 use crate::http::endpoint::Route;
 use crate::http::{
     applications, backups, buckets, certificates, changes, clocks, cluster, crons, disks, domains,
-    git, hostnames, imports, jobs, join, keep, moves, nodes, notifications, offers, packages,
-    people, recovery, replicas, reports, repositories, routes, runs, runtimes, services, sessions,
-    settings, statistics, tokens, upgrades, user_tokens, why, workspaces,
+    git, hostnames, imports, jobs, join, keep, log_drains, moves, nodes, notifications, offers,
+    packages, people, recovery, replicas, reports, repositories, routes, runs, runtimes, services,
+    sessions, settings, statistics, tokens, upgrades, user_tokens, why, workspaces,
 };
 
 /// All endpoints.
@@ -21,6 +21,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         crons::endpoints,
         domains::endpoints,
         keep::endpoints,
+        log_drains::endpoints,
         git::endpoints,
         hostnames::endpoints,
         jobs::endpoints,

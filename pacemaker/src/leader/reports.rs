@@ -78,6 +78,7 @@ impl Part for HeartReport {
         Self {
             sequence: 0,
             load: Load::default(),
+            log_drains: BTreeMap::new(),
             ..self.clone()
         }
     }

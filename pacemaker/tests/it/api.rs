@@ -363,6 +363,7 @@ async fn operations(pacemaker: &Pacemaker) -> Vec<(Method, String)> {
             .replace("{instance}", "1")
             .replace("{node}", "1")
             .replace("{channel}", "1")
+            .replace("{drain}", "1")
             .replace("{offer}", "small")
             .replace("{repository}", "shop.git")
             .replace("{job}", "1")

@@ -39,6 +39,7 @@ impl State {
                 .collect(),
             deleted_applications: record.deleted_applications.clone(),
             deleted_directories: record.deleted_directories.clone(),
+            log_drains: self.assigned_log_drains(node),
         })
     }
 

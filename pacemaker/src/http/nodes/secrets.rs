@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::http::authentication::Caller;
 use crate::http::error::{ApiResult, Failure};
+use crate::http::log_drains::SEALED_URL;
 use crate::one_off::SEALED_COMMAND;
 use crate::sealing::{OpenError, Sealer};
 
@@ -66,6 +67,9 @@ fn open(assignment: &mut Assignment, sealer: &Sealer) -> Result<(), OpenError> {
     for key in keys {
         *key = sealer.cron_key(key);
     }
+    for drain in &mut assignment.log_drains {
+        drain.url = Secret::new(sealer.open(SEALED_URL, drain.url.reveal())?);
+    }
     Ok(())
 }
 
@@ -94,5 +98,8 @@ fn hide(assignment: &mut Assignment) {
     let (commands, keys) = others(assignment);
     for secret in commands.into_iter().chain(keys) {
         *secret = Secret::new(MASK.to_owned());
+    }
+    for drain in &mut assignment.log_drains {
+        drain.url = Secret::new(MASK.to_owned());
     }
 }

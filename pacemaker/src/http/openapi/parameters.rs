@@ -8,8 +8,8 @@ use common::api::{
 };
 use common::digest::Digest;
 use common::id::{
-    ApplicationId, ApplicationName, ChannelId, HostPattern, InstanceId, JobId, NodeId, PluginName,
-    RunId, ServiceName, TokenId, VersionNumber, WorkspaceStub,
+    ApplicationId, ApplicationName, ChannelId, HostPattern, InstanceId, JobId, LogDrainId, NodeId,
+    PluginName, RunId, ServiceName, TokenId, VersionNumber, WorkspaceStub,
 };
 use common::person::PersonName;
 use schemars::SchemaGenerator;
@@ -64,6 +64,7 @@ fn schema(name: &str, generator: &mut SchemaGenerator) -> Value {
         "application" => generator.subschema_for::<ApplicationId>(),
         "digest" => generator.subschema_for::<Digest>(),
         "channel" => generator.subschema_for::<ChannelId>(),
+        "drain" => generator.subschema_for::<LogDrainId>(),
         "instance" => generator.subschema_for::<InstanceId>(),
         "job" => generator.subschema_for::<JobId>(),
         "node" => generator.subschema_for::<NodeId>(),

@@ -59,6 +59,7 @@ impl Names {
             "{run}",
             "{token}",
             "{channel}",
+            "{drain}",
         ];
         numbers
             .iter()

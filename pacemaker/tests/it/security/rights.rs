@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use common::api::tokens::CreateToken;
 use common::api::{
     applications, backups, buckets, certificates, changes, cluster, crons, domains, git, imports,
-    instances, jobs, nodes, notifications, offers, packages, people, recovery, repositories,
-    routes, runs, runtimes, services, sessions, settings, statistics, tokens, upgrades, why,
-    workspaces,
+    instances, jobs, log_drains, nodes, notifications, offers, packages, people, recovery,
+    repositories, routes, runs, runtimes, services, sessions, settings, statistics, tokens,
+    upgrades, why, workspaces,
 };
 use common::digest::Digest;
 use common::id::{NodeId, WorkspaceStub};
@@ -102,6 +102,9 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("put", domains::ADD.path, User(Developer)),
     ("delete", domains::REMOVE.path, User(Developer)),
     ("post", domains::CHECK.path, User(Developer)),
+    ("get", log_drains::LIST.path, User(Viewer)),
+    ("post", log_drains::ADD.path, User(Developer)),
+    ("delete", log_drains::REMOVE.path, User(Developer)),
     ("get", services::SIZES.path, User(Viewer)),
     ("post", services::BACK_UP.path, User(Developer)),
     ("post", services::RESTORE.path, User(Developer)),
@@ -449,6 +452,7 @@ async fn s2_every_endpoint_is_for_those_it_is_for() {
             "{run}",
             "{token}",
             "{channel}",
+            "{drain}",
             "{person}",
         ]
         .iter()

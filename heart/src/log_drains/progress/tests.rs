@@ -1,0 +1,127 @@
+//! Which lines a drain gets, and what counts as lost.
+
+use std::fs;
+
+use common::id::LogDrainId;
+use common::secret::Secret;
+use tempfile::TempDir;
+
+use super::*;
+use crate::samples;
+
+/// A drain that was added when instance 1 was the newest.
+struct Drain {
+    progress: Progress,
+    directories: Directories,
+    _data: TempDir,
+}
+
+impl Drain {
+    fn new() -> Self {
+        let data = tempfile::tempdir().unwrap();
+        let assigned = AssignedLogDrain {
+            id: LogDrainId(1),
+            application: samples::instance(1).subject.application_id,
+            url: Secret::default(),
+            newest_instance: InstanceId(1),
+        };
+        Self {
+            progress: Progress::new(&assigned),
+            directories: Directories::new(data.path().to_owned()),
+            _data: data,
+        }
+    }
+
+    fn assign(&mut self, instances: &[u64]) {
+        let instances = instances.iter().copied().map(samples::instance);
+        let assignment = samples::assignment(instances.collect());
+        self.progress
+            .follow(&assignment, InstanceId(1), &self.directories);
+    }
+
+    /// Replaces an instance's log by one segment.
+    fn write(&self, instance: u64, start: u64, text: &str) {
+        let live = self.directories.instance(InstanceId(instance)).log();
+        host::remove_if_present(&live).unwrap();
+        fs::create_dir_all(&live).unwrap();
+        fs::write(log::segment_path(&live, start), text).unwrap();
+    }
+
+    fn remove(&self, instance: u64) {
+        let directory = self.directories.instance(InstanceId(instance));
+        let kept = self.directories.kept_logs();
+        kept.keep(
+            self.progress.application,
+            InstanceId(instance),
+            &directory.log(),
+        )
+        .unwrap();
+        fs::remove_dir_all(directory.root()).unwrap();
+    }
+
+    fn send(&mut self) -> Vec<String> {
+        let batch = self.progress.next_batch(&self.directories).unwrap();
+        self.progress.advance(&batch);
+        let lines = batch.into_iter().flat_map(|excerpt| excerpt.lines);
+        lines.map(|line| line.text).collect()
+    }
+}
+
+#[test]
+fn a_new_drain_skips_earlier_output_but_gets_all_of_a_new_instance() {
+    let mut drain = Drain::new();
+    drain.write(1, 0, "old\nhal");
+    drain.write(2, 0, "first\n");
+
+    drain.assign(&[1, 2]);
+    drain.write(1, 0, "old\nhalf\n");
+
+    assert_eq!(drain.send(), ["half", "first"]);
+    assert!(drain.send().is_empty());
+}
+
+#[test]
+fn rotated_output_is_counted_as_lost_once_however_often_sending_fails() {
+    let mut drain = Drain::new();
+    drain.assign(&[2]);
+    drain.write(2, 100, "late\n");
+
+    for _ in 0..3 {
+        drain.progress.next_batch(&drain.directories).unwrap();
+    }
+    drain.assign(&[2]);
+
+    let status = &drain.progress.status;
+    assert_eq!((status.lost_bytes, status.waiting_bytes), (100, 5));
+    assert_eq!(drain.send(), ["late"]);
+}
+
+#[test]
+fn a_removed_instance_is_sent_to_its_end_and_a_deleted_log_is_lost() {
+    let mut drain = Drain::new();
+    drain.write(2, 0, "one\nunfinished");
+    drain.write(3, 0, "deleted\n");
+    drain.assign(&[2, 3]);
+
+    drain.assign(&[]);
+    drain.remove(2);
+    fs::remove_dir_all(drain.directories.instance(InstanceId(3)).root()).unwrap();
+
+    assert_eq!(drain.send(), ["one", "unfinished"]);
+    assert!(drain.send().is_empty() && drain.progress.cursors.is_empty());
+    assert_eq!(drain.progress.status.lost_bytes, 8);
+}
+
+#[test]
+fn a_busy_instance_does_not_starve_the_others() {
+    let mut drain = Drain::new();
+    drain.write(2, 0, &"busy\n".repeat(3 * BATCH_LINES));
+    drain.write(3, 0, "quiet\n");
+    drain.assign(&[2, 3]);
+
+    let batches = [(); 5].map(|()| drain.send());
+
+    assert_eq!(batches[1][0], "quiet");
+    let lengths = batches.map(|batch| batch.len());
+    assert_eq!(lengths, [BATCH_LINES, BATCH_LINES, BATCH_LINES, 1, 0]);
+}

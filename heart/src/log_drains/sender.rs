@@ -1,0 +1,165 @@
+//! The task of one drain: sends batch after batch, and retries until the receiver has accepted each.
+
+use std::error::Error as _;
+use std::io;
+use std::time::Duration;
+
+use common::log_drain::{AssignedLogDrain, DrainScheme, LogDrainError};
+use host::{Backoff, error_chain};
+use pacemaker_client::tls::wall_clock;
+use reqwest::{StatusCode, Url};
+use tokio::time::Instant;
+
+use super::json_lines::JsonLines;
+use super::progress::{Excerpt, Progress, SharedProgress};
+use super::syslog::Syslog;
+
+/// The least time between two batches unless lines are piling up, so that a receiver gets few requests.
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// Lines are piling up if a batch has taken this much of the logs, or [`BUSY_LINES`].
+const BUSY_BYTES: u64 = 32 << 10;
+const BUSY_LINES: u64 = 250;
+/// The timeout for connecting and sending one batch.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// The pauses after failures. They stay short, because the logs rotate meanwhile.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(15));
+
+/// Why a batch was not delivered. Viewers see the message but not its source, because developers choose the URL, and
+/// the connection comes from inside the cluster's network.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SendError {
+    #[error("could not read an instance's log")]
+    Read(#[source] io::Error),
+    #[error("this node's pm does not support the URL")]
+    Url,
+    #[error("could not verify the receiver's certificate")]
+    Certificate(#[source] io::Error),
+    #[error("the connection to the receiver failed")]
+    Connection(#[source] io::Error),
+    #[error("the receiver responded with {0}")]
+    Status(StatusCode),
+    /// Sending the same lines again would not help, and would block all later ones.
+    #[error("the receiver rejected lines with {0}, so they were dropped")]
+    Rejected(StatusCode),
+}
+
+impl From<io::Error> for SendError {
+    fn from(error: io::Error) -> Self {
+        // The error of the TLS library is wrapped in ways that hide its type.
+        if error_chain(&error).contains("invalid peer certificate") {
+            Self::Certificate(error)
+        } else {
+            Self::Connection(error)
+        }
+    }
+}
+
+/// An open connection to a drain's receiver.
+enum Receiver {
+    Syslog(Syslog),
+    JsonLines(JsonLines),
+}
+
+impl Receiver {
+    async fn open(drain: &AssignedLogDrain) -> Result<Self, SendError> {
+        let url = Url::parse(drain.url.reveal()).map_err(|_| SendError::Url)?;
+        Ok(
+            match DrainScheme::parse(url.scheme()).ok_or(SendError::Url)? {
+                scheme @ (DrainScheme::SyslogTls | DrainScheme::Syslog) => {
+                    Self::Syslog(Syslog::connect(&url, scheme).await?)
+                }
+                DrainScheme::Https | DrainScheme::Http => {
+                    Self::JsonLines(JsonLines::new(url).await?)
+                }
+            },
+        )
+    }
+
+    async fn send(mut self, batch: &[Excerpt]) -> Result<Self, SendError> {
+        match &mut self {
+            Self::Syslog(syslog) => syslog.send(batch).await?,
+            Self::JsonLines(http) => http.send(batch).await?,
+        }
+        Ok(self)
+    }
+}
+
+/// Runs until it is aborted.
+pub(super) async fn run(drain: AssignedLogDrain, progress: SharedProgress) {
+    let mut receiver = None;
+    let mut backoff = RETRY_BACKOFF;
+    loop {
+        let began = Instant::now();
+        let (batch, outcome) = match progress.change(Progress::next_batch).await {
+            Ok(batch) if batch.is_empty() => {
+                tokio::time::sleep_until(began + LOOK_INTERVAL).await;
+                continue;
+            }
+            Ok(batch) => {
+                let sent = tokio::time::timeout(PATIENCE, send(&drain, receiver.take(), &batch));
+                let timed_out = |_| Err(io::Error::from(io::ErrorKind::TimedOut).into());
+                let sent = sent.await.unwrap_or_else(timed_out);
+                (batch, sent.map(|open| receiver = Some(open)))
+            }
+            Err(error) => (Vec::new(), Err(SendError::Read(error))),
+        };
+        match &outcome {
+            Err(error) if backoff.is_fresh() => {
+                let error = error_chain(error);
+                tracing::warn!(drain = %drain.id, error, "could not send lines to a log drain");
+            }
+            Ok(()) if !backoff.is_fresh() => {
+                tracing::info!(drain = %drain.id, "a log drain works again");
+                backoff.reset();
+            }
+            Ok(()) | Err(_) => {}
+        }
+        let failed = outcome
+            .is_err()
+            .then(|| Instant::now() + backoff.next_wait());
+        let recorded = progress.change(move |progress, _| record(progress, &batch, outcome));
+        let is_busy = recorded.await;
+        let next = if is_busy {
+            began
+        } else {
+            began + LOOK_INTERVAL
+        };
+        tokio::time::sleep_until(failed.unwrap_or(next)).await;
+    }
+}
+
+/// Sends a batch, and returns the connection for the next one.
+async fn send(
+    drain: &AssignedLogDrain,
+    open: Option<Receiver>,
+    batch: &[Excerpt],
+) -> Result<Receiver, SendError> {
+    if let Some(receiver) = open {
+        match receiver.send(batch).await {
+            // Receivers close idle connections, which is not a failure.
+            Err(SendError::Connection(_)) => {}
+            sent => return sent,
+        }
+    }
+    Receiver::open(drain).await?.send(batch).await
+}
+
+/// Records the outcome of an attempt. Returns true if lines are piling up.
+fn record(progress: &mut Progress, batch: &[Excerpt], outcome: Result<(), SendError>) -> bool {
+    let Err(error) = outcome else {
+        let lines: u64 = batch.iter().map(|one| one.lines.len() as u64).sum();
+        progress.status.sent_lines += lines;
+        progress.status.failures = 0;
+        return progress.advance(batch) >= BUSY_BYTES || lines >= BUSY_LINES;
+    };
+    if matches!(error, SendError::Rejected(_)) {
+        progress.status.lost_bytes += progress.advance(batch);
+    }
+    progress.status.failures = progress.status.failures.saturating_add(1);
+    let hint = error.source().map(|_| "; the node's log has details");
+    progress.status.last_error = Some(LogDrainError {
+        at: wall_clock(),
+        message: format!("{error}{}", hint.unwrap_or_default()),
+    });
+    false
+}

@@ -1,0 +1,213 @@
+//! Log drains: adding and removing them, assigning them to nodes, and adding up what the nodes report.
+//!
+//! Hearts do the sending. Their figures are in their reports, and never enter the log.
+
+use common::api::log_drains::LogDrainView;
+use common::id::{ApplicationId, InstanceId, LogDrainId, NodeId};
+use common::log_drain::{AssignedLogDrain, LogDrainStatus};
+use common::node::Role;
+use common::secret::Secret;
+use serde::{Deserialize, Serialize};
+
+use crate::limits::LOG_DRAINS_PER_APPLICATION_MAX;
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::log_drains::LogDrain;
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::settings::Sealed;
+use crate::sightings::Sightings;
+use crate::state::State;
+use crate::text::check_text;
+use crate::transition::Transition;
+
+const FEATURE: Feature = Feature::third("log drains");
+
+/// Adds a log drain. Adding the same URL again changes nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddLogDrain {
+    /// The application.
+    pub application: ApplicationId,
+    /// The receiver's URL.
+    pub url: Sealed,
+    /// The part of the URL that is not secret.
+    pub receiver: String,
+}
+
+impl LogCommand for AddLogDrain {
+    fn needs(&self) -> Option<Feature> {
+        Some(FEATURE)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        let text = format!("added a log drain to {}", self.receiver);
+        Some(AuditNote::application(self.application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let state = &*change.state;
+        let application = state.find_application(self.application)?;
+        check_text("the host of a log drain", &self.receiver)?;
+        let existing = state.log_drains(self.application);
+        if existing.iter().any(|drain| drain.url == self.url) {
+            return Ok(Outcome::Done);
+        }
+        if existing.len() >= LOG_DRAINS_PER_APPLICATION_MAX {
+            let why = format!(
+                "an application can have at most {LOG_DRAINS_PER_APPLICATION_MAX} log drains: remove one first"
+            );
+            return Err(reject(RejectionCode::LimitExceeded, why));
+        }
+        let versions = application.versions.values();
+        let instances = versions.flat_map(|version| state.instances_of(version));
+        let drain = LogDrain {
+            id: LogDrainId(state.log_drains.last.saturating_add(1)),
+            url: self.url.clone(),
+            receiver: self.receiver.clone(),
+            by: change.by.clone(),
+            newest_instance: InstanceId(state.counters.instance),
+            nodes: instances.map(|instance| instance.node).collect(),
+        };
+        change.renew_assignments(&drain);
+        let all = &mut change.state.log_drains;
+        all.last = drain.id.0;
+        let drains = all.by_application.entry(self.application).or_default();
+        drains.push(drain);
+        Ok(Outcome::Done)
+    }
+}
+
+/// Removes a log drain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveLogDrain {
+    /// The application.
+    pub application: ApplicationId,
+    /// The drain.
+    pub drain: LogDrainId,
+}
+
+impl RemoveLogDrain {
+    fn find<'state>(&self, state: &'state State) -> Option<&'state LogDrain> {
+        let mut drains = state.log_drains(self.application).iter();
+        drains.find(|drain| drain.id == self.drain)
+    }
+}
+
+impl LogCommand for RemoveLogDrain {
+    fn needs(&self) -> Option<Feature> {
+        Some(FEATURE)
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditNote> {
+        let text = format!("removed the log drain to {}", self.find(state)?.receiver);
+        Some(AuditNote::application(self.application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        change.state.find_application(self.application)?;
+        if self.find(change.state).is_none() {
+            let (drain, typed) = (self.drain, change.state.typed(self.application));
+            let why = format!(
+                "the application has no log drain {drain}: `pm log-drain list {typed}` shows them"
+            );
+            return Err(reject(RejectionCode::Invalid, why));
+        }
+        change.remove_log_drains(self.application, |id| id == self.drain);
+        Ok(Outcome::Done)
+    }
+}
+
+impl Transition<'_> {
+    /// Removes the chosen drains of an application.
+    pub(crate) fn remove_log_drains(
+        &mut self,
+        application: ApplicationId,
+        is_chosen: impl Fn(LogDrainId) -> bool,
+    ) {
+        let all = &mut self.state.log_drains.by_application;
+        let drains = all.remove(&application).into_iter().flatten();
+        let (removed, kept): (Vec<_>, Vec<_>) = drains.partition(|drain| is_chosen(drain.id));
+        if !kept.is_empty() {
+            all.insert(application, kept);
+        }
+        for drain in &removed {
+            self.renew_assignments(drain);
+        }
+    }
+
+    /// Assigns an application's drains to the node of a new instance, whose assignment changes anyway.
+    pub(crate) fn assign_log_drains(&mut self, application: ApplicationId, node: NodeId) {
+        let drains = self.state.log_drains.by_application.get_mut(&application);
+        for drain in drains.into_iter().flatten() {
+            drain.nodes.insert(node);
+        }
+    }
+
+    fn renew_assignments(&mut self, drain: &LogDrain) {
+        let index = self.index();
+        for node in &drain.nodes {
+            if let Some(node) = self.node(*node) {
+                node.assignment_generation = index;
+            }
+        }
+    }
+}
+
+impl State {
+    /// The log drains of an application, oldest first.
+    #[must_use]
+    pub fn log_drains(&self, application: ApplicationId) -> &[LogDrain] {
+        let drains = self.log_drains.by_application.get(&application);
+        drains.map_or(&[], Vec::as_slice)
+    }
+
+    /// The drains in a node's assignment. Their URLs are still sealed.
+    pub(crate) fn assigned_log_drains(&self, node: NodeId) -> Vec<AssignedLogDrain> {
+        let all = self.log_drains.by_application.iter();
+        let assigned = all.flat_map(|(application, drains)| {
+            let drains = drains.iter().filter(|drain| drain.nodes.contains(&node));
+            drains.map(|drain| AssignedLogDrain {
+                id: drain.id,
+                application: *application,
+                url: Secret::new(drain.url.0.clone()),
+                newest_instance: drain.newest_instance,
+            })
+        });
+        assigned.collect()
+    }
+
+    /// A drain as the API shows it.
+    #[must_use]
+    pub fn log_drain_view(&self, drain: &LogDrain, sightings: &Sightings) -> LogDrainView {
+        let status_on =
+            |node: &NodeId| sightings.hearts.get(node)?.report.log_drains.get(&drain.id);
+        let nodes = drain.nodes.iter().filter(|node| self.is_node(**node));
+        let reported = nodes
+            .clone()
+            .filter_map(|node| Some((*node, status_on(node)?)));
+        let total = |figure: fn(&LogDrainStatus) -> u64| {
+            let figures = reported.clone().map(|(_, status)| figure(status));
+            figures.fold(0, u64::saturating_add)
+        };
+        let errors = reported.clone().filter_map(|(node, status)| {
+            Some((node, status.failures, status.last_error.as_ref()?))
+        });
+        let worst = errors.max_by_key(|(_, failures, error)| (*failures, error.at));
+        let is_silent = |node: &&NodeId| {
+            let silent = self.silent_roles(**node);
+            status_on(node).is_none() || silent.is_some_and(|roles| roles.contains(&Role::Heart))
+        };
+        LogDrainView {
+            id: drain.id,
+            receiver: drain.receiver.clone(),
+            by: drain.by.clone(),
+            status: LogDrainStatus {
+                sent_lines: total(|status| status.sent_lines),
+                waiting_bytes: total(|status| status.waiting_bytes),
+                lost_bytes: total(|status| status.lost_bytes),
+                failures: worst.map_or(0, |(_, failures, _)| failures),
+                last_error: worst.map(|(_, _, error)| error.clone()),
+            },
+            error_node: worst.map(|(node, _, _)| node),
+            silent_nodes: nodes.filter(is_silent).copied().collect(),
+        }
+    }
+}
