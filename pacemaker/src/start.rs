@@ -256,6 +256,7 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
             replica: Arc::clone(&api.replica),
             members: api.members.clone(),
             statistics: Arc::clone(&api.statistics),
+            leader: api.leader.clone(),
         },
     }));
     tasks.spawn(duties.clone().run(Deliveries {

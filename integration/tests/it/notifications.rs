@@ -4,13 +4,13 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use common::api::notifications::{ChannelView, Notification};
-use integration::{DevProcess, PmOutput, TestApp, eventually};
+use integration::{DevOptions, DevProcess, PmOutput, TestApp, eventually};
 use serde::Deserialize;
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use crate::support::deploy;
+use crate::support::{deploy, write_certificate};
 
 /// Debian's packages are installed for this Python.
 const PYTHON: &str = "/usr/bin/python3";
@@ -20,6 +20,8 @@ pub(crate) struct Receivers {
     directory: TempDir,
     http: String,
     smtp: String,
+    /// The URLs of the servers with STARTTLS and with TLS.
+    secure_smtp: [String; 2],
     _process: Child,
 }
 
@@ -43,16 +45,21 @@ impl Receivers {
             return Ok(None);
         }
         let directory = tempfile::tempdir()?;
+        write_certificate(directory.path())?;
         let mut command = Command::new(PYTHON);
         command.args(["-c", include_str!("notifications/receivers.py"), address]);
         let process = command.arg(directory.path()).kill_on_drop(true).spawn()?;
-        let [http, smtp]: [u16; 2] = eventually("the receivers listen", || async {
+        let [http, smtp, starttls, tls]: [u16; 4] = eventually("the receivers listen", || async {
             serde_json::from_slice(&std::fs::read(directory.path().join("ports")).ok()?).ok()
         })
         .await?;
         Ok(Some(Self {
             http: format!("http://{address}:{http}"),
             smtp: format!("smtp://{address}:{smtp}"),
+            secure_smtp: [
+                format!("smtp://localhost:{starttls}"),
+                format!("smtps://localhost:{tls}"),
+            ],
             directory,
             _process: process,
         }))
@@ -227,6 +234,70 @@ async fn a_failed_deployment_is_reported_in_every_format_and_so_is_its_end() -> 
     ] {
         ensure!(!text.contains("s3cret"), "{text}");
     }
+    dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn email_is_sent_with_tls_and_a_login_and_the_replies_of_the_server_stay_private()
+-> Result<()> {
+    let Some(receivers) = Receivers::start("127.0.0.1").await? else {
+        return Ok(());
+    };
+    let options = DevOptions {
+        trusted: Some(receivers.directory.path().join("certificate.pem")),
+        ..DevOptions::default()
+    };
+    let dev = DevProcess::start_with(options).await?;
+    let set_server = async |url: &str, password: &str| {
+        let arguments = [
+            "notify",
+            "mail-server",
+            url,
+            "--from",
+            "pm@example.com",
+            "--user",
+            "pm",
+        ];
+        PmOutput::with_input(&dev.config_home(), &arguments, password)
+            .await?
+            .success()
+    };
+    let refusal = async |channel| {
+        let tested = dev.pm(&["notify", "test", channel]).await?;
+        anyhow::Ok(tested.failure()?.stderr)
+    };
+    set_server(&receivers.smtp, "s3cret").await?;
+    for address in ["ops@example.com", "nobody@example.com"] {
+        dev.pm(&["notify", "add", "email", address])
+            .await?
+            .success()?;
+    }
+    ensure!(
+        refusal("1").await?.contains("no connection"),
+        "a password needs TLS"
+    );
+
+    for url in &receivers.secure_smtp {
+        set_server(&url.replace("localhost", "127.0.0.1"), "s3cret").await?;
+        ensure!(
+            refusal("1").await?.contains("no connection"),
+            "the certificate has another name"
+        );
+        set_server(url, "wrong").await?;
+        ensure!(refusal("1").await?.contains("responded with 535"));
+        set_server(url, "s3cret").await?;
+        dev.pm(&["notify", "test", "1"]).await?.success()?;
+    }
+
+    ensure!(receivers.at("ops@").len() == 2);
+    let refused = refusal("2").await?;
+    ensure!(
+        refused.contains("550") && !refused.contains("ldap.internal"),
+        "{refused}"
+    );
+    let log = std::fs::read_to_string(dev.data().join("pm.log"))?;
+    ensure!(log.contains("ldap.internal") && !log.contains("s3cret"));
     dev.passed();
     Ok(())
 }

@@ -159,6 +159,12 @@ impl State {
         drains.map_or(&[], Vec::as_slice)
     }
 
+    /// True if any application has a log drain.
+    #[must_use]
+    pub fn has_log_drains(&self) -> bool {
+        !self.log_drains.by_application.is_empty()
+    }
+
     /// The drains in a node's assignment. Their URLs are still sealed.
     pub(crate) fn assigned_log_drains(&self, node: NodeId) -> Vec<AssignedLogDrain> {
         let all = self.log_drains.by_application.iter();

@@ -8,6 +8,7 @@
 
 mod alerts;
 pub(crate) mod channels;
+mod endings;
 mod figures;
 pub(crate) mod incidents;
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::api::statistics::{SeriesOf, StatisticsQuery};
+use common::id::ApplicationId;
 use common::statistics::{Amount, Window};
 use common::time::Span;
 use pacemaker_client::tls::wall_clock;
@@ -15,6 +16,7 @@ use pacemaker_core::records::people::Scope;
 use tokio::time::Instant;
 
 use crate::duties::{AttemptOutcome, Duty};
+use crate::leader::Leader;
 use crate::membership::Members;
 use crate::raft::Proposer;
 use crate::replica::Replica;
@@ -40,6 +42,7 @@ const CHANGES_MAX: usize = 100;
 pub(crate) struct Sources {
     pub(crate) replica: Arc<Replica>,
     pub(crate) members: Members,
+    pub(crate) leader: Leader,
     pub(crate) statistics: Arc<Rounds>,
 }
 
@@ -55,6 +58,8 @@ pub(crate) struct Watching {
 pub(crate) struct Watch {
     /// The alerts of the last check, and when the next one is due.
     checked: (Vec<Alert>, Option<Instant>),
+    /// The applications with requests in the last check.
+    served: BTreeSet<ApplicationId>,
     /// The last forecasts, and when the next ones are due.
     forecasts: (Vec<Alert>, Option<Instant>),
     /// The causes of the forecasts for nodes that did not respond: they are neither present nor over.
@@ -126,7 +131,8 @@ impl Watch {
         let causes: BTreeSet<&String> = alerts.iter().map(|one| &one.notification.cause).collect();
         let gone = incidents
             .iter()
-            .filter(|(cause, _)| !causes.contains(cause) && !self.unknown.contains(*cause));
+            .filter(|(cause, _)| !causes.contains(cause) && !self.unknown.contains(*cause))
+            .filter(|(cause, _)| !state.is_undecided(cause, &self.served));
         let over = gone.filter(|(cause, known)| known.event.is_some() || has_settled(cause, false));
         let over = over
             .map(|(cause, _)| cause.clone())
@@ -147,8 +153,10 @@ impl Sources {
     async fn refresh(&self, watch: &mut Watch) {
         let is_due = |at: Option<Instant>| at.is_none_or(|at| at <= Instant::now());
         if is_due(watch.checked.1) {
-            let (mut alerts, of_traffic) = tokio::join!(self.of_machines(), self.of_traffic());
-            alerts.extend(of_traffic);
+            let (of_machines, (of_traffic, served), of_drains) =
+                tokio::join!(self.of_machines(), self.of_traffic(), self.of_log_drains());
+            let alerts = [of_machines, of_traffic, of_drains].concat();
+            watch.served = served;
             watch.checked = (alerts, Some(Instant::now() + CHECK_INTERVAL));
         }
         if is_due(watch.forecasts.1) {
@@ -180,8 +188,20 @@ impl Sources {
             .read(|state| state.alerts_of_machines(&problems.unwrap_or_default()))
     }
 
-    async fn of_traffic(&self) -> Vec<Alert> {
+    async fn of_log_drains(&self) -> Vec<Alert> {
+        if !self.replica.read(State::has_log_drains) {
+            return Vec::new();
+        }
+        // This fails only if the leadership is lost, which also ends this duty.
+        let sightings = self.leader.sightings_here().await.unwrap_or_default();
+        self.replica
+            .read(|state| state.alerts_of_log_drains(&sightings))
+    }
+
+    /// The alerts about requests, and the applications that had any.
+    async fn of_traffic(&self) -> (Vec<Alert>, BTreeSet<ApplicationId>) {
         let (answers, _) = self.ask(TRAFFIC_SECONDS, Some(SeriesOf::Application)).await;
+        let mut served = BTreeSet::new();
         let alerts = answers.applications.iter().filter_map(|(subject, steps)| {
             let mut all = Amount::default();
             steps.values().for_each(|step| all.then(step));
@@ -190,10 +210,11 @@ impl Sources {
                 errors: all.errors,
                 median_us: all.latency.percentile(50)?,
             };
+            served.insert(subject.application);
             self.replica
                 .read(|state| state.alert_of_traffic(subject.application, traffic))
         });
-        alerts.collect()
+        (alerts.collect(), served)
     }
 
     async fn ask(

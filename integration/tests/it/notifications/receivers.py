@@ -1,15 +1,19 @@
 """An HTTP server and an SMTP server that append what they receive to `received`, one JSON object per line.
 
 Arguments: the address to listen on, and a directory. The ports are written to `ports` there. While the directory has a
-file `closed`, requests are refused with 503.
+file `closed`, requests are refused with 503. There are two more SMTP servers, with STARTTLS and with TLS, which
+require a login. They use `certificate.pem` and `key.pem` in the directory.
 """
-import asyncio, email, email.policy, json, os, sys, threading
+import asyncio, email, email.policy, json, logging, os, ssl, sys, threading, warnings
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from aiosmtpd.smtp import SMTP
+from aiosmtpd.smtp import SMTP, AuthResult
 
 address = sys.argv[1]
 os.chdir(sys.argv[2])
+# aiosmtpd complains about handshakes that are meant to fail, and about the login on the server with TLS.
+logging.disable(logging.ERROR)
+warnings.filterwarnings("ignore", "Requiring AUTH")
 
 
 def note(**entry):
@@ -31,18 +35,44 @@ class Webhooks(BaseHTTPRequestHandler):
 
 
 class Mail:
+    async def handle_RCPT(self, _server, _session, envelope, recipient, _options):
+        if recipient.startswith("nobody@"):
+            return "550 not known to ldap.internal"
+        envelope.rcpt_tos.append(recipient)
+        return "250 OK"
+
     async def handle_DATA(self, _server, _session, envelope):
         mail = email.message_from_bytes(envelope.content, policy=email.policy.default)
         note(to=envelope.rcpt_tos[0], id=mail["Message-ID"], body=f"{mail['Subject']}\n{mail.get_content()}")
         return "250 OK"
 
 
+def check_login(_server, _session, _envelope, _mechanism, login):
+    return AuthResult(success=(login.login, login.password) == (b"pm", b"s3cret"), handled=False)
+
+
+async def serve_mail(tls=None, **options):
+    loop = asyncio.get_running_loop()
+    return await loop.create_server(lambda: SMTP(Mail(), hostname="test", **options), address, 0, ssl=tls)
+
+
+def port_of(server):
+    return server.sockets[0].getsockname()[1]
+
+
 async def main():
     http = ThreadingHTTPServer((address, 0), Webhooks)
     threading.Thread(target=http.serve_forever, daemon=True).start()
-    smtp = await asyncio.get_running_loop().create_server(lambda: SMTP(Mail(), hostname="test"), address, 0)
+    smtp = await serve_mail()
+    ports = [http.server_port, port_of(smtp)]
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain("certificate.pem", "key.pem")
+    login = dict(auth_required=True, authenticator=check_login)
+    ports.append(port_of(await serve_mail(tls_context=tls, require_starttls=True, **login)))
+    # aiosmtpd does not notice TLS that it has not started itself.
+    ports.append(port_of(await serve_mail(tls, auth_require_tls=False, **login)))
     with open("ports", "w") as file:
-        json.dump([http.server_port, smtp.sockets[0].getsockname()[1]], file)
+        json.dump(ports, file)
     await smtp.serve_forever()
 
 

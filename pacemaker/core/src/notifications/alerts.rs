@@ -15,6 +15,7 @@ use crate::records::applications::Application;
 use crate::records::crons::RunPhase;
 use crate::records::instances::Instance;
 use crate::records::people::{PLATFORM, Scope};
+use crate::records::repositories::{BRANCH, FetchRecord};
 use crate::state::State;
 use crate::text::{head, tail};
 
@@ -82,17 +83,11 @@ impl State {
     /// The problems of applications and certificates. `now` is the wall clock.
     #[must_use]
     pub fn alerts(&self, now: Timestamp) -> Vec<Alert> {
-        let is_deployment = |job: &&Job| {
-            matches!(
-                job.kind,
-                JobKind::Deploy | JobKind::Promote | JobKind::Rollback
-            ) && matches!(job.state, JobState::Failed | JobState::Succeeded)
-        };
         let jobs = self
             .jobs
             .values()
             .map(|record| &record.job)
-            .filter(is_deployment);
+            .filter(|job| is_deployment(job));
         let last: BTreeMap<_, _> = jobs.clone().map(|job| (job.application, job)).collect();
         let succeeded = jobs.filter(|job| job.state == JobState::Succeeded);
         let current: BTreeMap<_, _> = succeeded.map(|job| (job.application, job)).collect();
@@ -102,6 +97,8 @@ impl State {
         for application in self.applications.values() {
             alerts.extend(self.unwell(application));
             alerts.extend(self.failed_schedules(application, now));
+            alerts.extend(self.failed_fetch(application));
+            alerts.extend(self.failing_archives(application));
         }
         alerts.extend(self.problems_of_certificates(now).iter().map(|problem| {
             let (subject, _) = problem.split_once(" expires ").unwrap_or((problem, ""));
@@ -208,6 +205,45 @@ impl State {
         )
     }
 
+    /// A push that did not become a version. If it did, the failure is reported as that of a deployment.
+    fn failed_fetch(&self, application: &Application) -> Option<Alert> {
+        let fetch = last_fetch(application).filter(|fetch| fetch.failure.is_some())?;
+        let revision = &fetch.fetched.revision;
+        let mut versions = application.versions.values();
+        if revision.is_some() && versions.any(|version| version.revision == *revision) {
+            return None;
+        }
+        // Viewers may get this message, but only developers may see the repository and its errors.
+        let typed = self.typed(application.id);
+        let text =
+            format!("The last push was not deployed.\n`pm repository show {typed}` says why.");
+        let what = "could not deploy from its repository";
+        Some(
+            self.alert(application.id, "repository", what, &text)?
+                .at(fetch.ended),
+        )
+    }
+
+    /// The databases whose log cannot be archived.
+    fn failing_archives(&self, application: &Application) -> Vec<Alert> {
+        let alerts = application.backups.iter().filter_map(|(service, backups)| {
+            let why = backups
+                .archive
+                .failure
+                .as_ref()?
+                .lines()
+                .next()
+                .unwrap_or_default();
+            let typed = self.typed(application.id);
+            let text = format!(
+                "{why}\n`pm service show {typed} {service}` lists the times that can be recovered."
+            );
+            let what = format!("could not archive {service} for point-in-time recovery");
+            self.alert(application.id, &format!("archive/{service}"), &what, &text)
+        });
+        alerts.collect()
+    }
+
     /// The worst condition of each type: down, restarting, or overloaded. They share a cause, because one turns into
     /// the other.
     fn unwell(&self, application: &Application) -> Vec<Alert> {
@@ -278,11 +314,12 @@ impl State {
             .iter()
             .filter(|(_, record)| record.policy.is_some());
         let crons = active.filter_map(|(cron, record)| {
-            let last = record
-                .runs
-                .iter()
-                .next_back()
-                .and_then(|run| self.cron_runs.get(run));
+            // Runs that are in progress or were skipped do not show that the cron works again.
+            let runs = record.runs.iter().filter_map(|run| self.cron_runs.get(run));
+            let last = runs.rev().find(|run| {
+                run.phase.is_final()
+                    && !matches!(run.phase, RunPhase::Skipped(_) | RunPhase::Replaced)
+            });
             let (what, why) = match last.filter(|run| run.phase == RunPhase::Missed) {
                 Some(run) => ("was missed", run.words.clone()),
                 None if record.failures > 0 => ("failed", self.last_words(record)),
@@ -315,6 +352,20 @@ impl State {
             });
         crons.chain(backups).collect()
     }
+}
+
+/// True for a job that has made a version current, or has failed to.
+pub(super) fn is_deployment(job: &Job) -> bool {
+    matches!(
+        job.kind,
+        JobKind::Deploy | JobKind::Promote | JobKind::Rollback
+    ) && matches!(job.state, JobState::Failed | JobState::Succeeded)
+}
+
+/// The last fetch of the branch that an application is deployed from.
+pub(super) fn last_fetch(application: &Application) -> Option<&FetchRecord> {
+    let mut fetches = application.repository.as_ref()?.fetches.iter();
+    fetches.rfind(|fetch| fetch.pull_request == BRANCH)
 }
 
 fn cause_of(application: ApplicationId, part: &str) -> String {

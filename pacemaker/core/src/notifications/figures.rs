@@ -1,4 +1,5 @@
-//! The problems that statistics show: errors, slow responses, and disks that are filling up.
+//! The problems that statistics and reports show: errors, slow responses, failing log drains, and disks that are
+//! filling up.
 
 use common::api::statistics::NodeSeries;
 use common::id::{ApplicationId, NodeId};
@@ -6,6 +7,7 @@ use common::time::Span;
 
 use super::Alert;
 use crate::records::people::Scope;
+use crate::sightings::Sightings;
 use crate::state::State;
 
 /// Fewer failed or slow requests than this in a minute are not worth waking a person.
@@ -14,6 +16,8 @@ const REQUESTS_NOTABLE: u64 = 10;
 const ERROR_RATIO: u64 = 20;
 /// An application is slow if half of its requests take longer, in microseconds.
 const SLOW_US: u64 = 3_000_000;
+/// The failed attempts after which a log drain is reported. They take about a minute, in which a receiver can restart.
+const DRAIN_FAILURES_NOTABLE: u32 = 8;
 /// A disk is reported if it will be full within this many days: enough to order a larger one.
 const FORECAST_DAYS: u64 = 14;
 const DAY: Span = Span::seconds(24 * 3_600);
@@ -56,6 +60,25 @@ impl State {
             "Half of the {requests} requests in the last minute took more than {seconds} s.\n`pm top {typed}` shows its instances."
         );
         self.alert(id, "requests", "requests are slow", &text)
+    }
+
+    /// The alerts about log drains that keep failing.
+    #[must_use]
+    pub fn alerts_of_log_drains(&self, sightings: &Sightings) -> Vec<Alert> {
+        let all = self.log_drains.by_application.iter();
+        let drains = all.flat_map(|(id, drains)| drains.iter().map(|drain| (*id, drain)));
+        let alerts = drains.filter_map(|(id, drain)| {
+            let view = self.log_drain_view(drain, sightings);
+            let is_notable = view.status.failures >= DRAIN_FAILURES_NOTABLE;
+            let why = view.status.last_error.filter(|_| is_notable)?.message;
+            let (node, typed) = (self.node_in_words(view.error_node?), self.typed(id));
+            let text = format!(
+                "On {node}: {why}.\n`pm log-drain list {typed}` shows what is waiting or lost."
+            );
+            let what = format!("the log drain to {} fails", drain.receiver);
+            self.alert(id, &format!("log-drain/{}", drain.id), &what, &text)
+        });
+        alerts.collect()
     }
 }
 

@@ -43,6 +43,9 @@ pub struct Backups {
     /// The outcome of the last order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<EndedOrder>,
+    /// When and why the last backup failed, until one succeeds. Restores and moves replace `ended`, but not this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<(Timestamp, String)>,
     /// Data next to the live data that must be deleted, by the orders that put it there.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub discarded: BTreeSet<u64>,

@@ -1,7 +1,7 @@
 //! Records the outcome of an order (`backups`): a new backup, replaced data, or a failure.
 
 use common::api::backups::BackupOccasion;
-use common::api::services::EndedOrder;
+use common::api::services::{EndedOrder, OrderView};
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
 use common::protocol::ProtocolVersion;
@@ -100,10 +100,14 @@ impl Backups {
         let wanted = self.wanted.take().unwrap_or_default();
         let is_third = protocol >= ProtocolVersion::THIRD;
         let failure = note.outcome.as_ref().err();
+        let failure = failure.map(|why| head(why, MESSAGE_MAX_BYTES));
+        if is_third && wanted.task() == OrderView::BackUp {
+            self.failure = failure.clone().map(|why| (now, why));
+        }
         self.ended = Some(EndedOrder {
             order: note.order,
             at: now,
-            failure: failure.map(|why| head(why, MESSAGE_MAX_BYTES)),
+            failure,
             task: is_third.then(|| wanted.task()),
         });
         let Ok(stored) = note.outcome.clone() else {

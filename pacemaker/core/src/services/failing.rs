@@ -1,6 +1,6 @@
 //! Failed, overdue and unproven backups.
 
-use common::api::services::{BackupPlan, FailingBackup, OrderView};
+use common::api::services::{BackupPlan, FailingBackup};
 use common::id::ApplicationId;
 use common::protocol::ProtocolVersion;
 use common::time::Timestamp;
@@ -82,11 +82,8 @@ impl Backups {
         plan: Option<BackupPlan>,
         now: Timestamp,
     ) -> Option<(Timestamp, Option<String>)> {
-        let ended = self.ended.as_ref();
-        let failed = ended.filter(|ended| ended.task == Some(OrderView::BackUp));
-        if let Some((failed, why)) = failed.and_then(|ended| Some((ended, ended.failure.clone()?)))
-        {
-            return Some((failed.at, Some(why)));
+        if let Some((at, why)) = &self.failure {
+            return Some((*at, Some(why.clone())));
         }
         if let Some(test) = self.failed_test() {
             let why = test.failure.as_deref().unwrap_or_default();

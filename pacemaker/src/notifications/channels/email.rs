@@ -47,8 +47,16 @@ pub(super) async fn send(
         .body(details(message))
         .map_err(|error| error.to_string())?;
     let sent = transport.build::<Tokio1Executor>().send(mail).await;
-    sent.map(drop)
-        .map_err(|error| format!("the mail server failed: {error}"))
+    // Any user can add a channel, and a server's reply may name accounts and internal hosts.
+    sent.map(drop).map_err(|error| {
+        tracing::warn!(server = server.url, %error, "could not send an email");
+        match error.status() {
+            Some(code) => {
+                format!("the mail server responded with {code}: the pacemaker's log has its reply")
+            }
+            None => "no connection to the mail server: the pacemaker's log says why".to_owned(),
+        }
+    })
 }
 
 /// Checks the settings of a mail server, and returns how to connect to it, and the sender.

@@ -172,3 +172,16 @@ fn recovered_time_can_be_restored_after_the_machine_is_lost() {
     let goal = world.state.archive_goal(SHOP, &name(), world.now);
     assert_eq!(goal, Some(ArchiveGoal::Wait), "its new server is empty");
 }
+
+#[test]
+fn a_failing_archive_is_an_alert_until_it_works_again() {
+    let mut world = running(199);
+
+    note(&mut world, ArchiveEvent::Status(Some("full".to_owned())));
+    let failing = world.state.alerts(world.now);
+    note(&mut world, ArchiveEvent::Status(None));
+
+    let message = &failing[0].notification;
+    assert!(message.title.contains("point-in-time") && message.text.starts_with("full"));
+    assert_eq!(world.state.alerts(world.now), []);
+}

@@ -85,7 +85,7 @@ pub(super) fn back_up(world: &mut World, by: Option<&str>) {
 }
 
 /// Restores a backup, and keeps the replaced data beside the live data.
-fn restore(world: &mut World, number: Option<u64>) -> u64 {
+pub(super) fn restore(world: &mut World, number: Option<u64>) -> u64 {
     let order = order(world, BackupTask::Restore(number), Some("laura"));
     let place = BackupLocation::Beside {
         order,

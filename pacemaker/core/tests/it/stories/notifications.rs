@@ -1,5 +1,7 @@
 //! Each channel is told once about each problem in its scope.
 
+use std::collections::BTreeSet;
+
 use common::api::notifications::ChannelKind;
 use common::id::ChannelId;
 use pacemaker_core::command::{AddChannel, Command, NoteIncidents};
@@ -13,7 +15,7 @@ use crate::world::{Behaviour, World};
 
 use super::hello;
 
-fn subscribe(world: &mut World, scope: Scope) -> ChannelId {
+pub(super) fn subscribe(world: &mut World, scope: Scope) -> ChannelId {
     let subscription = Subscription {
         kind: ChannelKind::Webhook,
         address: Sealed(format!("{scope:?}")),
@@ -28,23 +30,24 @@ fn subscribe(world: &mut World, scope: Scope) -> ChannelId {
 }
 
 /// Records the present problems as the leader does, without its delays.
-fn note(world: &mut World) {
+pub(super) fn note(world: &mut World) {
     let present = world.state.alerts(world.now);
     let known = world.state.notifications().incidents.keys();
     let over = known.filter(|cause| present.iter().all(|one| one.notification.cause != **cause));
+    let over = over.filter(|cause| !world.state.is_undecided(cause, &BTreeSet::new()));
     let over = over.cloned().collect();
     world
         .apply(&Command::NoteIncidents(NoteIncidents { present, over }))
         .unwrap();
 }
 
-fn titles(world: &World, channel: ChannelId) -> Vec<String> {
+pub(super) fn titles(world: &World, channel: ChannelId) -> Vec<String> {
     let outbox = world.state.channel(channel).unwrap().outbox.iter();
     let titles = outbox.map(|one| one.notification.title.replace("default/hello: ", ""));
     titles.collect()
 }
 
-fn fail_to_deploy(world: &mut World) {
+pub(super) fn fail_to_deploy(world: &mut World) {
     let (job, _) = world
         .deploy(&hello(1), Behaviour::FailsToStart, true)
         .unwrap();

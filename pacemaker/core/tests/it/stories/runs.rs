@@ -9,7 +9,7 @@ use crate::world::World;
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::settings::Sealed;
 
-fn run(target: VersionTarget, node: NodeId) -> Command {
+pub(super) fn run(target: VersionTarget, node: NodeId) -> Command {
     Command::StartRun(StartRun {
         target,
         instance_type: hello(1).instance_types[0].name.clone(),

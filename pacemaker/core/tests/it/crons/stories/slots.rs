@@ -114,3 +114,24 @@ fn history_of_a_cron_is_bounded_and_paged() {
     assert_eq!(all.len(), 53);
     assert_eq!(world.state.find_crons(application, "tick"), [tick]);
 }
+
+#[test]
+fn a_missed_cron_is_an_alert_until_a_run_has_succeeded() {
+    let mut world = CronWorld::new(1);
+    let application = world.deploy(&with_crons("hello", vec![cron("tick", "*/10 * * * *")]));
+    let is_reported = |world: &CronWorld| {
+        let mut alerts = world.state.alerts(world.wall()).into_iter();
+        alerts.any(|alert| alert.notification.title.ends_with("was missed"))
+    };
+    world.run_for(MINUTE);
+    world.sleep_for(3 * HOUR);
+    world.kill_leader();
+    world.run_for(MINUTE);
+    assert!(is_reported(&world));
+
+    world.start_run(application, "tick").unwrap();
+    assert!(is_reported(&world), "the run has only started");
+
+    world.run_for(MINUTE);
+    assert!(!is_reported(&world));
+}

@@ -1,0 +1,55 @@
+//! Tells a problem that is over from one whose evidence is only missing.
+
+use std::collections::BTreeSet;
+
+use common::id::{ApplicationId, NodeId};
+use common::job::JobState;
+use common::node::Role;
+
+use super::alerts::{is_deployment, last_fetch};
+use crate::state::State;
+
+impl State {
+    /// True if nothing shows that a problem has ended, although there is no alert with its cause. `served` are the
+    /// applications for which routers have recently counted requests.
+    #[must_use]
+    pub fn is_undecided(&self, cause: &str, served: &BTreeSet<ApplicationId>) -> bool {
+        let mut parts = cause.split('/');
+        let (Some("application"), Some(id), Some(part)) =
+            (parts.next(), parts.next(), parts.next())
+        else {
+            return false;
+        };
+        let Some(application) = id.parse().ok().and_then(|id| self.applications.get(&id)) else {
+            return false;
+        };
+        let is_silent = |node: &NodeId, role| {
+            let silent = self.silent_roles(*node);
+            silent.is_some_and(|roles| roles.contains(&role))
+        };
+        match part {
+            // Jobs are pruned oldest first, so a successful one that is left came after the problem.
+            "deployment" | "rollback" => !self.jobs.values().map(|one| &one.job).any(|job| {
+                job.application == application.id
+                    && is_deployment(job)
+                    && job.state == JobState::Succeeded
+            }),
+            // Fetches of pull requests have displaced that of the branch.
+            "repository" => application.repository.is_some() && last_fetch(application).is_none(),
+            // A dead router counts no errors.
+            "requests" => {
+                !served.contains(&application.id)
+                    && self.nodes.keys().any(|node| is_silent(node, Role::Router))
+            }
+            "log-drain" => {
+                let id = parts.next().and_then(|id| id.parse().ok());
+                let mut drains = self.log_drains(application.id).iter();
+                let drain = drains.find(|drain| Some(drain.id) == id);
+                drain.is_some_and(|drain| {
+                    drain.nodes.iter().any(|node| is_silent(node, Role::Heart))
+                })
+            }
+            _ => false,
+        }
+    }
+}

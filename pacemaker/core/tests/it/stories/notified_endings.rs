@@ -1,0 +1,121 @@
+//! A problem is reported as resolved only when something shows that it is over.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::id::{ApplicationId, Generation, NodeId, WorkspaceStub};
+use common::repository::Fetched;
+use pacemaker_core::command::{Command, ConnectRepository, NoteFetch};
+use pacemaker_core::limits::{FETCHES_KEPT, JOBS_PER_APPLICATION_MAX};
+use pacemaker_core::notifications::Traffic;
+use pacemaker_core::records::people::Scope;
+use pacemaker_core::records::repositories::{BRANCH, Repository};
+use pacemaker_core::records::settings::Sealed;
+use pacemaker_core::services::BackupTask;
+
+use super::notifications::{fail_to_deploy, note, subscribe, titles};
+use super::{backups, hello, job_of, runs};
+use crate::world::World;
+
+#[test]
+fn a_restore_does_not_resolve_a_failed_backup() {
+    let mut world = backups::world(311);
+    let channel = subscribe(&mut world, Scope::Cluster);
+    backups::back_up(&mut world, None);
+    let order = backups::order(&mut world, BackupTask::Make, None);
+    backups::note(&mut world, order, Err("the disk is full".to_owned()));
+    note(&mut world);
+
+    backups::restore(&mut world, None);
+    note(&mut world);
+    assert_eq!(titles(&world, channel).len(), 1);
+
+    backups::back_up(&mut world, None);
+    note(&mut world);
+    assert!(titles(&world, channel)[1].starts_with("Resolved"));
+}
+
+#[test]
+fn pruning_its_job_does_not_resolve_a_failed_deployment() {
+    let mut world = World::new(312, 1);
+    let target = world.deploy_well(&hello(1));
+    let channel = subscribe(&mut world, Scope::Cluster);
+    fail_to_deploy(&mut world);
+
+    for _ in 0..=JOBS_PER_APPLICATION_MAX {
+        let job = job_of(&world.apply(&runs::run(target, NodeId(1))).unwrap());
+        world.finish(job);
+    }
+    note(&mut world);
+    assert_eq!(world.state.alerts(world.now), [], "the job is pruned");
+    assert_eq!(titles(&world, channel).len(), 1);
+
+    world.deploy_well(&hello(1));
+    note(&mut world);
+    assert!(titles(&world, channel)[1].starts_with("Resolved"));
+}
+
+#[test]
+fn the_silence_of_a_dead_router_does_not_resolve_failing_requests() {
+    let mut world = World::new(313, 2);
+    let application = world.deploy_well(&hello(1)).application;
+    let traffic = Traffic {
+        requests: 100,
+        errors: 100,
+        median_us: 1,
+    };
+    let alert = world.state.alert_of_traffic(application, traffic).unwrap();
+    let (cause, nothing) = (&alert.notification.cause, BTreeSet::new());
+    assert!(!world.state.is_undecided(cause, &nothing));
+
+    world.routers.get_mut(&NodeId(1)).unwrap().is_connected = false;
+    world.run_for(5_000);
+
+    assert!(world.state.is_undecided(cause, &nothing));
+    let served_elsewhere = BTreeSet::from([application]);
+    assert!(!world.state.is_undecided(cause, &served_elsewhere));
+}
+
+fn fetch(world: &mut World, application: ApplicationId, pull_request: u64, failure: Option<&str>) {
+    let command = Command::NoteFetch(NoteFetch {
+        application,
+        pull_request,
+        asked: Generation(0),
+        fetched: Fetched::default(),
+        failure: failure.map(str::to_owned),
+    });
+    world.apply(&command).unwrap();
+    note(world);
+}
+
+#[test]
+fn a_failed_fetch_is_reported_until_the_branch_is_fetched_again() {
+    let mut world = World::new(314, 1);
+    let application = world.deploy_well(&hello(1)).application;
+    let channel = subscribe(&mut world, Scope::Cluster);
+    let repository = Repository {
+        url: "https://git.test/hello".to_owned(),
+        branch: None,
+        has_previews: true,
+        secrets: Sealed(String::new()),
+        wanted: BTreeMap::new(),
+        fetches: Vec::new(),
+    };
+    let connect = Command::ConnectRepository(ConnectRepository {
+        workspace: WorkspaceStub::parse("default").unwrap(),
+        application: world.state.applications()[&application].name.clone(),
+        repository: Some(repository),
+    });
+    world.apply(&connect).unwrap();
+
+    fetch(&mut world, application, BRANCH, Some("access denied"));
+    for _ in 0..FETCHES_KEPT {
+        fetch(&mut world, application, 7, None);
+    }
+    assert_eq!(
+        titles(&world, channel),
+        ["could not deploy from its repository"]
+    );
+
+    fetch(&mut world, application, BRANCH, None);
+    assert!(titles(&world, channel)[1].starts_with("Resolved"));
+}
