@@ -29,6 +29,7 @@ pub mod join_token;
 pub mod keep;
 pub mod launch;
 pub mod log_drain;
+pub mod log_lines;
 pub mod manifest;
 pub mod metrics;
 pub mod network;

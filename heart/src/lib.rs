@@ -52,6 +52,7 @@ mod fetch;
 mod follow;
 mod health;
 mod http;
+mod instance_logs;
 mod keep;
 mod keep_lease;
 mod kept_assignment;

@@ -311,6 +311,11 @@ impl Tasks {
         tasks.spawn(self.reporter.run());
         tasks.spawn(self.watched.run());
         tasks.spawn(self.log_drains.run(self.ending.clone()));
+        tasks.spawn(crate::instance_logs::enforce_limits(
+            self.executor.directories.clone(),
+            self.sync.assignments.clone(),
+            self.ending.clone(),
+        ));
         tasks.spawn(self.sync.run());
         let mut outcome = tasks.join_next().await.unwrap_or(Ok(()));
         self.ending.cancel();
