@@ -58,7 +58,11 @@ struct RunningDrain {
 
 impl LogDrains {
     /// Continues with the progress that the last heart has saved.
-    pub(crate) fn new(directories: Directories, assignments: Assignments) -> Self {
+    pub(crate) fn new(
+        directories: Directories,
+        assignments: Assignments,
+        statuses: watch::Sender<DrainStatuses>,
+    ) -> Self {
         let read = std::fs::read(directories.log_drains());
         let saved = match read.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
             Ok(saved) => saved,
@@ -71,15 +75,11 @@ impl LogDrains {
         Self {
             directories,
             assignments,
-            statuses: watch::Sender::default(),
+            statuses,
             running: BTreeMap::new(),
             saved,
             can_save: true,
         }
-    }
-
-    pub(crate) fn statuses(&self) -> watch::Receiver<DrainStatuses> {
-        self.statuses.subscribe()
     }
 
     /// Runs until the heart shuts down.

@@ -49,8 +49,8 @@ pub(crate) struct Reporter {
     pub(crate) isolation: Isolation,
     /// Names the managed servers whose programs are watched.
     pub(crate) assignments: Assignments,
-    /// The status of each log drain.
-    pub(crate) log_drains: watch::Receiver<DrainStatuses>,
+    /// The status of each log drain, which the task of the drains updates.
+    pub(crate) log_drains: watch::Sender<DrainStatuses>,
 }
 
 impl Reporter {
@@ -81,8 +81,7 @@ impl Reporter {
             for instance in instances.filter(|one| one.pid.is_some()) {
                 instance.usage = usages.get(&instance.id).cloned();
             }
-            let has_process = snapshot.instances.iter().any(|one| one.pid.is_some());
-            if has_process {
+            if snapshot.instances.iter().any(|one| one.pid.is_some()) {
                 self.talking.crash.at(CrashPoint::BeforeReport);
             }
             let report = Report {

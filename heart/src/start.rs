@@ -32,7 +32,7 @@ use crate::keep_lease::LeaseKeeper;
 use crate::kept_assignment;
 use crate::local::journal::{self, Journal};
 use crate::local::{Condition, Local};
-use crate::log_drains::{DrainStatuses, LogDrains};
+use crate::log_drains::LogDrains;
 use crate::metrics::{Metrics, UsageCollector, count};
 use crate::ports::Ports;
 use crate::report::Reporter;
@@ -148,13 +148,11 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         key: found.key,
     };
     let (watched, usages) = UsageMonitor::new(executor.clone(), snapshot.clone());
-    let log_drains = LogDrains::new(talking.directories.clone(), assignments.clone());
     let told = Observations {
         metrics,
         snapshot,
         usages,
         assignments: assignments.clone(),
-        log_drains: log_drains.statuses(),
         silence: Arc::clone(&contact),
         clock,
     };
@@ -181,7 +179,6 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
     let tasks = Tasks {
         follower,
         watched,
-        log_drains,
         reporter,
         sync,
         executor,
@@ -210,7 +207,6 @@ struct Observations {
     snapshot: watch::Receiver<Snapshot>,
     usages: watch::Receiver<Arc<Usages>>,
     assignments: Assignments,
-    log_drains: watch::Receiver<DrainStatuses>,
     silence: Arc<Contact>,
     clock: Clock,
 }
@@ -232,7 +228,7 @@ impl Observations {
             usages: self.usages.clone(),
             isolation: planner.isolation(),
             assignments: self.assignments.clone(),
-            log_drains: self.log_drains.clone(),
+            log_drains: watch::Sender::default(),
         }
     }
 
@@ -295,7 +291,6 @@ fn talking(
 struct Tasks {
     follower: Follower,
     watched: UsageMonitor,
-    log_drains: LogDrains,
     reporter: Reporter,
     sync: Sync,
     executor: Executor,
@@ -307,10 +302,15 @@ impl Tasks {
     /// Runs all tasks. When one ends, all end.
     async fn run(self) -> Result<(), Error> {
         let mut tasks = JoinSet::new();
+        let log_drains = LogDrains::new(
+            self.executor.directories.clone(),
+            self.sync.assignments.clone(),
+            self.reporter.log_drains.clone(),
+        );
+        tasks.spawn(log_drains.run(self.ending.clone()));
         tasks.spawn(self.follower.run());
         tasks.spawn(self.reporter.run());
         tasks.spawn(self.watched.run());
-        tasks.spawn(self.log_drains.run(self.ending.clone()));
         tasks.spawn(crate::instance_logs::enforce_limits(
             self.executor.directories.clone(),
             self.sync.assignments.clone(),

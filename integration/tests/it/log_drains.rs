@@ -167,6 +167,18 @@ async fn lines_arrive_once_across_an_outage_a_restart_and_the_removal_of_their_i
     eventually("it serves", || async { setup.print("/second").await.ok() }).await?;
     setup.wait_for_line("/second").await?;
 
+    check_received(&setup, data)?;
+    let is_well = |drain: &LogDrainView| {
+        let status = &drain.status;
+        (status.failures, status.waiting_bytes, status.lost_bytes) == (0, 0, 0)
+    };
+    setup.wait_for_all("have caught up", is_well).await?;
+    check_secret_is_hidden(&setup.dev).await?;
+    setup.dev.passed();
+    Ok(())
+}
+
+fn check_received(setup: &Setup, data: &str) -> Result<()> {
     let (syslog, http) = (setup.received("syslog"), setup.received("http"));
     for (text, count) in [
         ("/earlier", 0),
@@ -188,13 +200,6 @@ async fn lines_arrive_once_across_an_outage_a_restart_and_the_removal_of_their_i
     let expected = format!("<14>1 {time} shop.default shop web.{instance} - {data} /first\n");
     ensure!(syslog.contains(&expected), "{expected}");
     ensure!(syslog.lines().all(|message| message.len() <= 8_000));
-    let is_well = |drain: &LogDrainView| {
-        let status = &drain.status;
-        (status.failures, status.waiting_bytes, status.lost_bytes) == (0, 0, 0)
-    };
-    setup.wait_for_all("have caught up", is_well).await?;
-    check_secret_is_hidden(&setup.dev).await?;
-    setup.dev.passed();
     Ok(())
 }
 
