@@ -32,6 +32,7 @@ use crate::keep_lease::LeaseKeeper;
 use crate::kept_assignment;
 use crate::local::journal::{self, Journal};
 use crate::local::{Condition, Local};
+use crate::log_drains::LogDrains;
 use crate::metrics::{Metrics, UsageCollector, count};
 use crate::ports::Ports;
 use crate::report::Reporter;
@@ -227,6 +228,7 @@ impl Observations {
             usages: self.usages.clone(),
             isolation: planner.isolation(),
             assignments: self.assignments.clone(),
+            log_drains: watch::Sender::default(),
         }
     }
 
@@ -300,6 +302,12 @@ impl Tasks {
     /// Runs all tasks. When one ends, all end.
     async fn run(self) -> Result<(), Error> {
         let mut tasks = JoinSet::new();
+        let log_drains = LogDrains::new(
+            self.executor.directories.clone(),
+            self.sync.assignments.clone(),
+            self.reporter.log_drains.clone(),
+        );
+        tasks.spawn(log_drains.run(self.ending.clone()));
         tasks.spawn(self.follower.run());
         tasks.spawn(self.reporter.run());
         tasks.spawn(self.watched.run());
