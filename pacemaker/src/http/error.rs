@@ -215,7 +215,7 @@ impl From<ProposeError> for Failure {
             }
             ProposeError::OutcomeUnknown => Self::unavailable(
                 "outcome_unknown",
-                format!("{error}. Repeat the request with the same Idempotency-Key."),
+                "The leader changed during the request, so the change may or may not have been made. Check that before you try again.",
             ),
             ProposeError::DiskFull => Self::storage_full("The change"),
             ProposeError::Membership(_) => Self::unavailable("group_busy", error.to_string()),
@@ -223,7 +223,7 @@ impl From<ProposeError> for Failure {
                 tracing::error!(error = %error_chain(&error), "a proposal failed");
                 Self::unavailable(
                     "log_failed",
-                    "The pacemaker's replicated log failed, so it is restarting. The change may have been made: repeat it with the same Idempotency-Key.",
+                    "The pacemaker's replicated log failed, so it is restarting. The change may have been made. Check that before you try again.",
                 )
             }
         }
