@@ -1,5 +1,6 @@
 //! `pm cron`: the requests and commands that the cluster runs on a schedule in an application.
 
+mod added;
 mod history;
 mod list;
 mod run;
@@ -21,6 +22,10 @@ pub(crate) enum CronVerb {
         /// The application.
         application: ApplicationName,
     },
+    /// Add a cron to those of the manifest. Deployments and rollbacks keep it.
+    Add(added::AddArguments),
+    /// Remove a cron that was added with `pm cron add` or in the console.
+    Remove(CronTarget),
     /// Show past runs, newest first, and why any were skipped.
     History(history::HistoryArguments),
     /// Run a cron now, and wait for its outcome.
@@ -51,6 +56,8 @@ pub(crate) struct CronTarget {
 pub(crate) async fn run(connection: &Connection, verb: &CronVerb) -> Result<(), CommandError> {
     match verb {
         CronVerb::List { application } => list::run(connection, application).await,
+        CronVerb::Add(arguments) => added::add(connection, arguments).await,
+        CronVerb::Remove(target) => added::remove(connection, target).await,
         CronVerb::History(arguments) => history::run(connection, arguments).await,
         CronVerb::Run(arguments) => run::run(connection, arguments).await,
         CronVerb::Suspend(target) => suspend(connection, target).await,

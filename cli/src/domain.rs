@@ -135,6 +135,7 @@ async fn add(
     // The domain is kept, wherever it leads now.
     let checked = check(connection, application, domain).await;
     let checked = checked.unwrap_or_else(|_| DomainChecked {
+        routers: Vec::new(),
         addresses: Vec::new(),
         missing: Some(format!(
             "a successful check; repeat it with `pm domain check {} {domain}`",

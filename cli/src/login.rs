@@ -28,8 +28,8 @@ use crate::output::Output;
 #[command(after_long_help = "\
 Without a flag, `pm login` uses PM_TOKEN or the token that is known for this URL. If there is none, it opens the
 browser if the cluster has a provider, and otherwise asks for a name and a password.
-Passwords and invitations are not shown as you type. If standard input is not a terminal, each is read from a line
-of it.")]
+With two-factor authentication, it then asks for a code. Passwords, codes and invitations are not shown as you type.
+If standard input is not a terminal, each is read from a line of it.")]
 pub(crate) struct LoginArguments {
     /// The URL of the cluster's API, such as http://127.0.0.1:4250.
     #[arg(value_hint = ValueHint::Url)]

@@ -155,6 +155,7 @@ fn logs_in(person: &PersonView) -> String {
     match (person.logs_in, person.invited_until) {
         (LoginKind::Invited, Some(end)) => format!("an invitation ({})", in_future(end)),
         (LoginKind::Invited, None) => "nothing yet".to_owned(),
+        (LoginKind::Password, _) if person.has_second_factor => "a password and a code".to_owned(),
         (LoginKind::Password, _) => "a password".to_owned(),
         (LoginKind::Provider, _) => "the browser".to_owned(),
     }

@@ -123,7 +123,7 @@ pub(crate) enum Verb {
     /// List, show, follow and abort jobs.
     #[command(subcommand)]
     Job(job::JobVerb),
-    /// List, run, suspend and resume an application's crons.
+    /// List, add, run and suspend an application's crons.
     #[command(subcommand)]
     Cron(cron::CronVerb),
     /// Show which instances serve each hostname.

@@ -2,6 +2,7 @@
 //!
 //! The server, its clients and the OpenAPI document take paths, types and rights from the same [`Endpoint`].
 
+pub mod account;
 pub mod applications;
 pub mod backups;
 pub mod buckets;

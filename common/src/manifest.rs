@@ -14,6 +14,7 @@
 pub mod runtime;
 pub mod service;
 
+mod added_cron;
 mod check;
 mod cross;
 mod excerpt;
@@ -43,6 +44,7 @@ use serde::{Deserialize, Serialize};
 use crate::application::VersionSpec;
 use crate::id::InstanceTypeName;
 
+pub use added_cron::NewCronError;
 pub use check::{is_reserved_variable, variable_name};
 pub use render::render_faults;
 pub use schema::schema;

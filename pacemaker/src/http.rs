@@ -2,6 +2,7 @@
 //!
 //! Handlers are thin: they parse, read the replica or propose a command, and answer. Nothing is decided here.
 
+mod account;
 mod applications;
 mod authentication;
 mod backups;
@@ -42,6 +43,7 @@ mod repositories;
 mod routes;
 mod runs;
 mod runtimes;
+mod second_factor;
 mod services;
 mod sessions;
 mod settings;

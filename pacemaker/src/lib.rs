@@ -70,6 +70,7 @@ mod start;
 mod statistics;
 mod task;
 mod thread;
+mod totp;
 mod wall_clock;
 
 use tokio::net::TcpListener;

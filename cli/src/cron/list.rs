@@ -33,7 +33,9 @@ fn human(view: &ApplicationView, crons: &[CronView]) -> String {
     );
     match (crons, is_served) {
         ([], true) => {
-            format!("`{application}` has no crons; its manifest names them under `crons`.")
+            format!(
+                "`{application}` has no crons; its manifest names them under `crons`, or use `pm cron add`."
+            )
         }
         ([], false) => idle,
         (crons, _) => {
@@ -53,9 +55,10 @@ fn row(cron: &CronView, all: &[CronView]) -> Vec<String> {
         "UTC" => String::new(),
         zone => format!(" {zone}"),
     };
+    let origin = if cron.is_added { " (added)" } else { "" };
     let last = cron.last.as_ref();
     vec![
-        printable(&short_name(cron, all)),
+        printable(&format!("{}{origin}", short_name(cron, all))),
         printable(&format!("{}{zone}", cron.runspec)),
         printable(&match &cron.command {
             Some(command) => command.clone(),

@@ -3,6 +3,7 @@
 use std::io::IsTerminal as _;
 
 use agent::random_text;
+use common::api::account::CODE_REQUIRED;
 use common::api::people::PROVIDER;
 use common::api::sessions::{LOG_IN, LogInProof, LogInRequest};
 use common::api::{ClusterView, NoQuery};
@@ -66,6 +67,7 @@ pub(super) async fn log_in(
     let proof = match how {
         LoginMethod::Password(name, is_new) => LogInProof::Password {
             password: secrets.ask("Password")?,
+            code: None,
             new_password: match is_new {
                 true => Some(secrets.choose("New password")?),
                 false => None,
@@ -80,6 +82,7 @@ pub(super) async fn log_in(
             LogInProof::Password {
                 name,
                 password: secrets.ask("Password")?,
+                code: None,
                 new_password: None,
             }
         }
@@ -101,8 +104,15 @@ pub(super) async fn log_in(
             })?
         }
     };
-    let request = LogInRequest { hash, proof };
-    let session = connection.client.change(&LOG_IN, (), &request, None).await;
+    let mut request = LogInRequest { hash, proof };
+    let mut session = connection.client.change(&LOG_IN, (), &request, None).await;
+    let problem = session.as_ref().err().and_then(|error| error.problem());
+    if problem.is_some_and(|problem| problem.code == CODE_REQUIRED)
+        && let LogInProof::Password { code, .. } = &mut request.proof
+    {
+        *code = Some(secrets.ask("Code from your authenticator app")?);
+        session = connection.client.change(&LOG_IN, (), &request, None).await;
+    }
     session.map_err(place.failed())?;
     let cluster = connection.client.cluster().await;
     Ok((token, cluster.map_err(place.failed())?))

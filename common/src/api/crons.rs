@@ -16,6 +16,24 @@ pub const LIST: Endpoint<ApplicationId, NoQuery, (), Json<Vec<CronView>>> = Endp
 )
 .fresh();
 
+/// Add a cron to those of the manifest.
+pub const ADD: Endpoint<ApplicationId, NoQuery, Json<NewCron>, ()> = Endpoint::post(
+    "/v1/applications/{application}/crons",
+    "add the cron",
+    "Add a cron to those of the manifest; deployments and rollbacks keep it",
+)
+.answers(204)
+.role(UserRole::Developer);
+
+/// Remove a cron that was added.
+pub const REMOVE: Endpoint<ApplicationId, NoQuery, Json<CronRequest>, ()> = Endpoint::post(
+    "/v1/applications/{application}/crons/remove",
+    "remove the cron",
+    "Remove a cron that is not from the manifest",
+)
+.answers(204)
+.role(UserRole::Developer);
+
 /// Suspend a cron.
 pub const SUSPEND: Endpoint<ApplicationId, NoQuery, Json<CronRequest>, ()> = Endpoint::post(
     "/v1/applications/{application}/crons/suspend",
@@ -90,7 +108,32 @@ pub struct RunLogQuery {
     pub after: u64,
 }
 
-/// A cron of an application: its definition in the manifest, and its state.
+/// A request to add a cron. The fields have the same meanings and defaults as in a manifest.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewCron {
+    /// The name.
+    pub name: String,
+    /// The schedule, such as `30 3 * * *`.
+    pub runspec: String,
+    /// The path to request with GET; give either this or `command`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uri: Option<String>,
+    /// The command to run in a new instance.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+    /// The instance type. If omitted, `web`, or else the first one that can run the cron.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instance_type: Option<InstanceTypeName>,
+    /// The IANA name of the schedule's time zone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timezone: Option<String>,
+    /// How long a run may take, such as `30m`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<String>,
+}
+
+/// A cron of an application: its definition, and its state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CronView {
     /// The instance type that it belongs to.
@@ -108,6 +151,9 @@ pub struct CronView {
     /// The command that it runs in a new instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
+    /// True if it was added to the application, false if it is from the manifest.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_added: bool,
     /// True while it is suspended.
     pub suspended: bool,
     /// The next scheduled time; none if the cron is suspended or no version is current.
@@ -232,7 +278,7 @@ impl CronRunState {
     }
 }
 
-/// A request to run, suspend or resume a cron of an application.
+/// A request to run, suspend, resume or remove a cron of an application.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CronRequest {

@@ -93,6 +93,9 @@ pub enum DomainSource {
 pub struct DomainChecked {
     /// The addresses that it resolves to.
     pub addresses: Vec<IpAddr>,
+    /// The addresses that its DNS records should have; empty if it already reaches the routers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routers: Vec<IpAddr>,
     /// What must be changed before it reaches the routers; omitted if it does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing: Option<String>,

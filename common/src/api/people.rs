@@ -152,6 +152,9 @@ pub struct PersonView {
     pub groups: Vec<String>,
     /// How the user logs in.
     pub logs_in: LoginKind,
+    /// True if logins with the password need a code too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_second_factor: bool,
     /// When the invitation expires, if it has not been used.
     pub invited_until: Option<Timestamp>,
     /// When the user was invited or first logged in.

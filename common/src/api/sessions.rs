@@ -23,7 +23,7 @@ pub const LOG_IN: Endpoint<(), NoQuery, Json<LogInRequest>, Json<SessionView>> =
 .or(&[
     Reply {
         status: 401,
-        meaning: "The name, password, invitation or ID token is not valid.",
+        meaning: "The name, password, code, invitation or ID token is not valid, or a code is missing.",
         headers: &[],
         content: Content::Problem,
     },
@@ -84,11 +84,15 @@ pub enum LogInProof {
         name: PersonName,
         /// The password.
         password: Secret,
+        /// The code from the authenticator app. If the user has a second factor and this is missing, the problem has
+        /// the code `code_required`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        code: Option<Secret>,
         /// The new password, if it is to be changed. This ends all other sessions.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         new_password: Option<Secret>,
     },
-    /// An invitation, which works once.
+    /// An invitation, which works once. It removes the second factor.
     Invitation {
         /// The secret of the invitation.
         invitation: Secret,

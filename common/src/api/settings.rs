@@ -23,6 +23,16 @@ pub const LIST: Endpoint<ApplicationId, SettingFilter, (), Json<Vec<SettingView>
 .role(UserRole::Developer)
 .fresh();
 
+/// List the variables that the manifest sets.
+pub const OF_MANIFEST: Endpoint<ApplicationId, NoQuery, (), Json<Vec<SettingView>>> =
+    Endpoint::get(
+        "/v1/applications/{application}/manifest-variables",
+        "list the manifest's variables",
+        "List the variables of the current manifest; those named like secrets without their values",
+    )
+    .role(UserRole::Developer)
+    .fresh();
+
 /// Change settings. A running application gets a new release of the current version, which restarts it.
 pub const CHANGE: Endpoint<(), NoQuery, Json<ChangeSettings>, Json<SettingsChanged>> =
     Endpoint::post(

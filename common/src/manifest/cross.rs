@@ -299,7 +299,7 @@ fn is_standalone(instance: &Node) -> bool {
 }
 
 /// What happens to a word with shell syntax, and what to write instead.
-fn shell_words_in_words(found: &ForShell, has_port: bool) -> String {
+pub(super) fn shell_words_in_words(found: &ForShell, has_port: bool) -> String {
     const NO_SHELL: &str = "this command runs without a shell, so";
     let word = excerpt(&found.found);
     match found.effect {

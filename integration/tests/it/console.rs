@@ -1,5 +1,7 @@
 //! The console, in the system's browser.
 
+mod second_factor;
+
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -57,6 +59,16 @@ pub(crate) async fn tell(story: &str, dev: &DevProcess, arguments: &[&str]) -> R
     Ok(())
 }
 
+/// Invites an administrator, and returns the invitation.
+async fn invite(dev: &DevProcess, name: &str) -> Result<String> {
+    let invite = [
+        "user", "invite", name, "--role", "admin", "--format", "json",
+    ];
+    let invited: serde_json::Value = dev.pm(&invite).await?.success()?.json()?;
+    let invitation = invited["invitation"].as_str().context("there is one")?;
+    Ok(invitation.to_owned())
+}
+
 #[tokio::test]
 async fn a_day_with_the_console() -> Result<()> {
     let dev = DevProcess::start().await?;
@@ -65,16 +77,11 @@ async fn a_day_with_the_console() -> Result<()> {
         std::fs::copy(stories().join(file), forge.work().join(file))?;
     }
     forge.push("main", "Open the shop").await?;
-    let invite = [
-        "user", "invite", "grace", "--role", "admin", "--format", "json",
-    ];
-    let invited = dev.pm(&invite).await?.success()?.stdout;
-    let invited: serde_json::Value = serde_json::from_str(&invited)?;
-    let invitation = invited["invitation"].as_str().context("there is one")?;
+    let invitation = invite(&dev, "grace").await?;
 
     // Through the router, as from any other machine.
     let base = format!("http://paasmaker.localhost:{}", dev.router()?.port());
-    tell("day", &dev, &[&base, invitation, &forge.url]).await?;
+    tell("day", &dev, &[&base, &invitation, &forge.url]).await?;
     dev.passed();
     Ok(())
 }

@@ -215,6 +215,7 @@ async function send(form, button) {
   release(form);
   if (below) {
     const field = form.elements[below.dataset.field];
+    field.closest("label").hidden = false;
     field.closest("label").after(below);
     field.focus();
     return;
@@ -222,6 +223,17 @@ async function send(form, button) {
   const why = Object.assign(document.createElement("p"), { className: "trouble refusal", textContent: refusal });
   why.setAttribute("role", "alert");
   form.before(why);
+}
+
+// Shows a schedule in words while it is typed.
+async function preview(output) {
+  const { runspec, timezone } = output.form.elements;
+  const query = () => `${new URLSearchParams({ runspec: runspec.value, timezone: timezone.value })}`;
+  const asked = query();
+  const answer = runspec.value ? await fetch(`${output.dataset.preview}?${asked}`).catch(() => null) : null;
+  const text = answer?.ok ? await answer.text() : output.defaultValue;
+  // An earlier answer may arrive after a later one.
+  if (asked === query()) output.value = text;
 }
 
 function release(within) {
@@ -239,7 +251,7 @@ document.addEventListener("submit", (event) => {
   }
   // A download does not leave the page.
   if ("stays" in form.dataset) return;
-  if (form.method === "post" && form.closest("main") && !form.closest(".entrance")) {
+  if (form.method === "post" && form.closest("main") && (!form.closest(".entrance") || "inPlace" in form.dataset)) {
     event.preventDefault();
     send(form, event.submitter);
   }
@@ -249,6 +261,10 @@ document.addEventListener("submit", (event) => {
 addEventListener("pageshow", () => release(document));
 document.addEventListener("focusout", () => setTimeout(catchUp));
 document.addEventListener("input", (event) => { if (event.target.matches("[data-filter]")) filter(); });
+document.addEventListener("input", (event) => {
+  const output = event.target.form?.querySelector("[data-preview]");
+  if (output && event.target.matches("[name=runspec], [name=timezone]")) preview(output);
+});
 document.addEventListener("change", (event) => { if (event.target.matches("[data-submit]")) event.target.form.requestSubmit(); });
 document.addEventListener("click", async (event) => {
   const job = event.target.dataset.dismiss;

@@ -24,6 +24,8 @@ use crate::{Console, assets, live, session};
 pub(crate) struct Page {
     title: String,
     place: Section,
+    /// The page and section of the manual that explain it.
+    manual: &'static str,
     pub(crate) parts: Vec<Part>,
 }
 
@@ -43,6 +45,7 @@ pub(crate) enum Section {
     Storage,
     People,
     Changes,
+    Manual,
     /// None, because the visitor is not signed in, or the page was not found.
     Outside,
 }
@@ -53,7 +56,20 @@ impl Section {
         match self {
             Self::Machines => who.everywhere(UserRole::Viewer),
             Self::People => who.everywhere(UserRole::Admin),
-            Self::Applications | Self::Storage | Self::Changes | Self::Outside => true,
+            Self::Applications | Self::Storage | Self::Changes | Self::Manual | Self::Outside => {
+                true
+            }
+        }
+    }
+
+    /// The part of the manual for pages that name no other.
+    pub(crate) const fn manual(self) -> &'static str {
+        match self {
+            Self::Applications | Self::Manual | Self::Outside => "console.md",
+            Self::Machines => "administration.md#taking-a-machine-out",
+            Self::Storage => "databases.md#backups",
+            Self::People => "administration.md#users",
+            Self::Changes => "administration.md#audit-log",
         }
     }
 }
@@ -71,8 +87,14 @@ impl Page {
         Self {
             title: title.into(),
             place,
+            manual: place.manual(),
             parts: Vec::new(),
         }
+    }
+
+    /// Sets where the link to the manual leads: a file of `docs/`, with or without a section.
+    pub(crate) fn explained_in(self, manual: &'static str) -> Self {
+        Self { manual, ..self }
     }
 
     /// Adds a part that does not change while the page is open.
@@ -135,9 +157,12 @@ impl Page {
                                     a href=(path) aria-current=[(place == self.place).then_some("page")] { (name) }
                                 }
                             }
-                            form .who method="post" action="/sign-out" {
+                        }
+                        div .who {
+                            a .help href={ "/manual/docs/" (self.manual) } { "Manual" }
+                            @if let Some(who) = who {
                                 a href="/account" title="My account" { (who.name()) }
-                                button .quiet { "Sign out" }
+                                form method="post" action="/sign-out" { button .quiet { "Sign out" } }
                             }
                         }
                     }
@@ -399,6 +424,11 @@ pub(crate) fn sentence(text: &str) -> Markup {
             }
         }
     }
+}
+
+/// Says why the value of a field was not accepted. The script puts this below that field, and keeps the input.
+pub(crate) fn field_error(field: &str, why: &str) -> Markup {
+    html! { p .trouble .refusal role="alert" data-field=(field) { (sentence(why)) } }
 }
 
 /// The longest text that is shown unfolded: about two lines.

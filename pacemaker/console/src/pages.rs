@@ -8,8 +8,10 @@ mod connect;
 mod entry;
 mod jobs;
 mod machines;
+mod manual;
 mod people;
 mod provider;
+mod second_factor;
 mod storage;
 
 use std::sync::Arc;
@@ -32,6 +34,8 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
         changes::routes(),
         storage::routes(),
         account::routes(),
+        second_factor::routes(),
+        manual::routes(),
     ]
     .into_iter()
     .fold(Router::new(), Router::merge)

@@ -59,6 +59,7 @@ commands! {
     cluster::quota { LimitWorkspace }
     cluster::workspaces { CreateWorkspace, DeleteWorkspace }
     command::once { Once }
+    crons::added { AddCron, RemoveCron }
     crons::decide { DecideCrons }
     crons::people { StartCronRun, SuspendCron, ResumeCron }
     crons::reports { ReportCronRuns, AbandonCronRuns }
@@ -75,6 +76,7 @@ commands! {
     notifications::channels { AddChannel, RemoveChannel, SetMailServer }
     notifications::incidents { NoteIncidents, NoteDelivery }
     people::persons { InvitePerson, RemovePerson, SetRole, SetProvider }
+    people::second_factor { SetSecondFactor }
     people::sessions { LogIn, LogOut }
     people::tokens { CreateToken, RevokeToken, NoteTokenUse }
     releases::change { ChangeSettings }

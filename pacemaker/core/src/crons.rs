@@ -23,6 +23,7 @@
 //!   must not disagree.
 //! - A run changes nothing that the planner of instances, routers or hearts depend on.
 
+pub(crate) mod added;
 mod calls;
 pub(crate) mod decide;
 mod explain;

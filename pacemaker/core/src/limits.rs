@@ -111,6 +111,8 @@ pub const CRONS_PER_VERSION_MAX: usize = 1_000;
 /// Web crons of one application, including those that only older versions have. Their history, and whether they are
 /// suspended, is kept with such a version.
 pub const CRONS_PER_APPLICATION_MAX: usize = 2_000;
+/// Crons of one application that are not from its manifest: more than people maintain by hand.
+pub const ADDED_CRONS_MAX: usize = 100;
 /// Web crons of a cell: as many as can be due in the same second.
 pub const CRONS_MAX: usize = 100_000;
 /// Runs that are kept per cron: as many as a person scrolls through, or two days of an hourly cron.

@@ -6,6 +6,7 @@ mod holder;
 pub(crate) mod persons;
 mod rights;
 mod scope;
+pub(crate) mod second_factor;
 pub(crate) mod sessions;
 pub(crate) mod tokens;
 

@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use common::api::crons::{
-    LIST, RESUME, RUN, RUN_LOG, RUNS, RunFilter, RunLogQuery, START, SUSPEND,
+    ADD, LIST, NewCron, REMOVE, RESUME, RUN, RUN_LOG, RUNS, RunFilter, RunLogQuery, START, SUSPEND,
 };
 use common::api::{CronRequest, CronRunView, CronView, LOG_END, LOG_OFFSET, NoQuery};
 use common::application::CronKey;
@@ -14,18 +14,23 @@ use common::id::{ApplicationId, NodeId, RunId};
 use host::error_chain;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method, StatusCode};
-use pacemaker_core::command::{Command, Outcome, ResumeCron, StartCronRun, SuspendCron};
+use pacemaker_core::command::{
+    AddCron, Command, Outcome, RemoveCron, ResumeCron, StartCronRun, SuspendCron,
+};
 
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Path, Query, list_length};
+use crate::http::people::invalid;
 use crate::http::workspaces::odd_outcome;
 use crate::peers::{ANSWER_TIMEOUT, cron_log_path};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
         typed(&LIST, list),
+        typed(&ADD, add),
+        typed(&REMOVE, remove),
         typed(&SUSPEND, suspend),
         typed(&RESUME, resume),
         typed(&RUNS, runs),
@@ -37,6 +42,24 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 async fn list(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<CronView>> {
     all(&api, call.path)
+}
+
+async fn add(api: Arc<Api>, call: Call<ApplicationId, NoQuery, NewCron>) -> ApiResult<()> {
+    let spec = call.body.spec();
+    let command = Command::AddCron(AddCron {
+        application: call.path,
+        instance_type: call.body.instance_type,
+        spec: Box::new(spec.map_err(|error| invalid(error.to_string()))?),
+    });
+    api.propose(call.key.once(command)).await?;
+    Ok(())
+}
+
+async fn remove(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CronRequest>) -> ApiResult<()> {
+    let (application, cron) = (call.path, call.body.cron);
+    let command = Command::RemoveCron(RemoveCron { application, cron });
+    api.propose(call.key.once(command)).await?;
+    Ok(())
 }
 
 async fn runs(api: Arc<Api>, call: Call<ApplicationId, RunFilter>) -> ApiResult<Vec<CronRunView>> {

@@ -77,6 +77,7 @@ async fn check(
     if domain.is_unanswered {
         return Ok(DomainChecked {
             addresses: Vec::new(),
+            routers: Vec::new(),
             missing: domain.failure,
         });
     }
@@ -104,6 +105,7 @@ async fn check(
     }
     Ok(DomainChecked {
         addresses: found.addresses,
+        routers: missing.as_ref().map_or_else(Vec::new, |_| routers),
         missing,
     })
 }

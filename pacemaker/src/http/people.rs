@@ -58,6 +58,7 @@ fn view(state: &State, name: &PersonName, person: &Person) -> PersonView {
             (None, Some(_)) => LoginKind::Password,
             (None, None) => LoginKind::Invited,
         },
+        has_second_factor: person.second_factor.is_some(),
         invited_until: person.invitation.as_ref().map(|one| one.expires),
         created: person.created,
         created_by: person.by.clone(),
@@ -120,7 +121,7 @@ pub(crate) fn no_place(
     Failure::not_found("application_not_found", text)
 }
 
-fn invalid(why: impl Into<String>) -> Failure {
+pub(super) fn invalid(why: impl Into<String>) -> Failure {
     let status = StatusCode::UNPROCESSABLE_ENTITY;
     Failure::new(status, "invalid", "A value is not allowed.", why)
 }

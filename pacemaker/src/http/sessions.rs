@@ -1,6 +1,6 @@
 //! Logging in and out.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use axum::extract::{ConnectInfo, State};
@@ -27,9 +27,10 @@ use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::people::roles;
+use crate::http::second_factor::check_code;
 use crate::openid::{self, LoginRefusal};
 use crate::random::random_key;
-use pacemaker_core::records::people::Author;
+use pacemaker_core::records::people::{Author, SecondFactor};
 
 /// How long a login with a password is valid.
 const WITH_PASSWORD: Span = Span::seconds(30 * 24 * 3600);
@@ -49,6 +50,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 struct VerifiedLogin {
     person: PersonName,
     proof: Proof,
+    code: Option<SecondFactor>,
     password: Option<Secret>,
     counts: Span,
 }
@@ -63,15 +65,7 @@ async fn log_in(api: Arc<Api>, call: Call<(), NoQuery, LogInRequest>) -> ApiResu
     // Always, so that the duration does not reveal which users exist.
     api.catch_up().await;
     let LogInRequest { hash, proof } = call.body;
-    let known = || {
-        api.replica.read(|state| {
-            let session = state.people().sessions.get(hash.as_str())?;
-            Some(SessionView {
-                person: session.person.clone(),
-                expires: session.expires,
-            })
-        })
-    };
+    let known = || find_session(&api, &hash);
     // The client repeats the request because it lost the answer.
     if let Some(session) = known() {
         return Ok(session);
@@ -81,11 +75,15 @@ async fn log_in(api: Arc<Api>, call: Call<(), NoQuery, LogInRequest>) -> ApiResu
         LogInProof::Password {
             name,
             password,
+            code,
             new_password,
         } => {
-            api.logins.guesses.take(&name, address)?;
-            let checked = with_password(&api, name, &password, new_password).await?;
-            api.logins.guesses.forgive(&checked.person, address);
+            new_password.as_ref().map_or(Ok(()), check_strength)?;
+            let mut checked = with_password(&api, name, &password, address).await?;
+            checked.code = check_code(&api, &checked.person, code.as_ref())?;
+            if let Some(new) = &new_password {
+                checked.password = Some(hashed(&api, new).await?);
+            }
             checked
         }
         LogInProof::Invitation {
@@ -113,6 +111,7 @@ async fn log_in(api: Arc<Api>, call: Call<(), NoQuery, LogInRequest>) -> ApiResu
         expires: wall_clock().after(checked.counts),
         address,
         proof: checked.proof,
+        code: checked.code,
         password: checked.password,
     });
     let key = random_key().unwrap_or_else(|| format!("login {}", hash.as_str()));
@@ -125,34 +124,52 @@ async fn log_in(api: Arc<Api>, call: Call<(), NoQuery, LogInRequest>) -> ApiResu
     }
 }
 
+fn find_session(api: &Api, hash: &Digest) -> Option<SessionView> {
+    api.replica.read(|state| {
+        let session = state.people().sessions.get(hash.as_str())?;
+        Some(SessionView {
+            person: session.person.clone(),
+            expires: session.expires,
+        })
+    })
+}
+
+/// Returns the hash of the user's password if this is the right one, and counts a wrong one as a guess.
+pub(super) async fn check_password(
+    api: &Api,
+    person: &PersonName,
+    password: &Secret,
+    address: Option<IpAddr>,
+) -> ApiResult<Option<Secret>> {
+    api.logins.guesses.take(person, address)?;
+    let kept = api.replica.read(|state| {
+        let known = state.people().persons.get(person)?;
+        known.password.clone()
+    });
+    let is_right = api.logins.passwords.is_right(password, kept.as_ref()).await;
+    if !is_right.map_err(|error| Failure::internal("comparing a password", &error))? {
+        return Ok(None);
+    }
+    api.logins.guesses.forgive(person, address);
+    Ok(kept)
+}
+
 async fn with_password(
     api: &Api,
     person: PersonName,
     password: &Secret,
-    new_password: Option<Secret>,
+    address: Option<IpAddr>,
 ) -> ApiResult<VerifiedLogin> {
-    if let Some(new) = &new_password {
-        check_strength(new)?;
-    }
-    let kept = api.replica.read(|state| {
-        let known = state.people().persons.get(&person)?;
-        known.password.clone()
-    });
-    let is_right = api.logins.passwords.is_right(password, kept.as_ref()).await;
-    let is_right = is_right.map_err(|error| Failure::internal("comparing a password", &error))?;
-    let Some(kept) = kept.filter(|_| is_right) else {
+    let Some(kept) = check_password(api, &person, password, address).await? else {
         return Err(refused(
             "The name or the password is wrong. If you have lost your password, ask an administrator for an invitation.",
         ));
     };
-    let password = match new_password {
-        Some(new) => Some(hashed(api, &new).await?),
-        None => None,
-    };
     Ok(VerifiedLogin {
         person,
         proof: Proof::Password(kept),
-        password,
+        code: None,
+        password: None,
         counts: WITH_PASSWORD,
     })
 }
@@ -181,6 +198,7 @@ async fn with_invitation(
     Ok(VerifiedLogin {
         person,
         proof: Proof::Invitation(hash),
+        code: None,
         password: Some(hashed(api, password).await?),
         counts: WITH_PASSWORD,
     })
@@ -216,6 +234,7 @@ async fn with_provider(
     Ok(VerifiedLogin {
         person,
         proof: Proof::Provider(claims),
+        code: None,
         password: None,
         counts: WITH_PROVIDER,
     })

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use common::api::NoQuery;
 use common::api::settings::{
-    CHANGE, ChangeSettings, LIST, SettingFilter, SettingView, SettingsChanged,
+    CHANGE, ChangeSettings, LIST, OF_MANIFEST, SettingFilter, SettingView, SettingsChanged,
 };
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
+use common::secret::names_a_secret;
 use common::settings::{VALUE_MAX_BYTES, VariableName};
 use http::StatusCode;
 use pacemaker_core::State;
@@ -17,12 +18,17 @@ use crate::http::Api;
 use crate::http::deployments::{job_started, may_deploy};
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
+use crate::http::people::no_place;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::people::Scope;
 use pacemaker_core::records::settings::Value;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&LIST, list), typed(&CHANGE, change)]
+    vec![
+        typed(&LIST, list),
+        typed(&OF_MANIFEST, of_manifest),
+        typed(&CHANGE, change),
+    ]
 }
 
 async fn list(
@@ -50,6 +56,24 @@ async fn list(
         let text = format!("There is no application {}, or no such release.", call.path);
         Failure::not_found("application_not_found", text)
     })
+}
+
+async fn of_manifest(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<SettingView>> {
+    let views = api.replica.read(|state| {
+        let version = state.applications().get(&call.path)?.current_or_newest();
+        let types = version.into_iter().flat_map(|one| &one.spec.instance_types);
+        let views = types.flat_map(|spec| {
+            spec.env.iter().filter_map(|(name, value)| {
+                Some(SettingView {
+                    name: name.parse().ok()?,
+                    instance_type: Some(spec.name.clone()),
+                    value: (!names_a_secret(name)).then(|| value.clone()),
+                })
+            })
+        });
+        Some(views.collect())
+    });
+    views.ok_or_else(|| no_place(None, Some(call.path)))
 }
 
 async fn change(

@@ -2,10 +2,11 @@
 
 use crate::http::endpoint::Route;
 use crate::http::{
-    applications, backups, buckets, certificates, changes, clocks, cluster, crons, disks, domains,
-    git, hostnames, imports, jobs, join, keep, moves, nodes, notifications, offers, packages,
-    people, recovery, replicas, reports, repositories, routes, runs, runtimes, services, sessions,
-    settings, statistics, tokens, upgrades, user_tokens, why, workspaces,
+    account, applications, backups, buckets, certificates, changes, clocks, cluster, crons, disks,
+    domains, git, hostnames, imports, jobs, join, keep, moves, nodes, notifications, offers,
+    packages, people, recovery, replicas, reports, repositories, routes, runs, runtimes,
+    second_factor, services, sessions, settings, statistics, tokens, upgrades, user_tokens, why,
+    workspaces,
 };
 
 /// All endpoints.
@@ -37,6 +38,8 @@ pub(crate) fn endpoints() -> Vec<Route> {
         user_tokens::endpoints,
         people::endpoints,
         sessions::endpoints,
+        account::endpoints,
+        second_factor::endpoints,
         services::endpoints,
         backups::endpoints,
         imports::endpoints,

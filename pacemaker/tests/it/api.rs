@@ -106,7 +106,8 @@ async fn token_of_a_node_serves_hearts_and_routers_only() {
         "DELETE /v1/sessions/current",
     ];
     // Where there are no certificates, a pacemaker is a node like others.
-    let allowed_under = ["/v1/packages/", "/v1/replicas/"];
+    // The endpoints of the account answer that a node has none.
+    let allowed_under = ["/v1/packages/", "/v1/replicas/", "/v1/account"];
 
     for (method, path) in operations(&pacemaker).await {
         let operation = format!("{method} {path}");
@@ -373,6 +374,7 @@ async fn operations(pacemaker: &Pacemaker) -> Vec<(Method, String)> {
             .replace("{domain}", "example.com")
             .replace("{hostname}", "example.com")
             .replace("{token}", "1")
+            .replace("{session}", "1")
             .replace("{workspace}", "trial");
         for method in methods.as_object().unwrap().keys() {
             let method = method.to_ascii_uppercase().parse().unwrap();

@@ -54,3 +54,11 @@ export async function signIn(page, base, name, password) {
   await press(page, "Sign in");
   await page.getByRole("heading", { name: "Applications" }).waitFor();
 }
+
+/// Opens an invitation, and chooses a password.
+export async function accept(page, link, password) {
+  await page.goto(link);
+  await page.getByLabel("Password", { exact: true }).fill(password);
+  await page.getByLabel("Repeat password").fill(password);
+  await press(page, "Sign in");
+}

@@ -1,7 +1,7 @@
 // A day with the console: sign in, deploy from a repository, watch it, break it, read why, go back, invite a colleague who
 // sees only one application, sign out.
 import assert from "node:assert/strict";
-import { press, signIn, tell } from "./browser.mjs";
+import { accept, press, signIn, tell } from "./browser.mjs";
 
 const [, , modules, pictures, base, invitation, repository] = process.argv;
 const PASSWORD = "correct horse battery staple";
@@ -17,10 +17,7 @@ async function set(page, name, value, end) {
 
 await tell(modules, pictures, async (open) => {
   const page = await open();
-  await page.goto(`${base}/invitation#${invitation}`);
-  await page.getByLabel("Password", { exact: true }).fill(PASSWORD);
-  await page.getByLabel("Repeat password").fill(PASSWORD);
-  await press(page, "Sign in");
+  await accept(page, `${base}/invitation#${invitation}`, PASSWORD);
   await page.getByText("Deploy your first application").waitFor();
   await press(page, "Sign out");
   await signIn(page, base, "grace", PASSWORD);
@@ -94,6 +91,19 @@ await tell(modules, pictures, async (open) => {
   await page.getByRole("row", { name: "SIGN" }).getByRole("link", { name: "Edit" }).click();
   assert.equal(await page.getByLabel("Value").inputValue(), "open late");
 
+  await page.getByRole("link", { name: "Crons" }).click();
+  await page.getByLabel("Name").fill("count");
+  await page.getByLabel("Command, or path").fill("python3 -c 'print(6 * 7)'");
+  await page.locator("[name=runspec]").fill("30 3 * * *");
+  await page.locator("output", { hasText: "Every day at 03:30" }).waitFor();
+  await press(page, "Add");
+  await press(page, "Run now");
+  await page.locator(".log", { hasText: "42" }).waitFor();
+  await page.getByRole("link", { name: "Crons" }).click();
+  await press(page, "Remove");
+  await page.getByRole("dialog").getByRole("button", { name: "Remove" }).click();
+  await page.getByText("No crons yet").waitFor();
+
   await page.getByRole("link", { name: "Users" }).click();
   await page.getByLabel("Name").fill("omar");
   await page.locator("select[name=role]").selectOption("viewer");
@@ -101,10 +111,7 @@ await tell(modules, pictures, async (open) => {
   await press(page, "Invite");
   const link = await page.locator("[data-copy]").textContent();
   const colleague = await open({ viewport: { width: 390, height: 800 }, colorScheme: "dark" });
-  await colleague.goto(link);
-  await colleague.getByLabel("Password", { exact: true }).fill(PASSWORD);
-  await colleague.getByLabel("Repeat password").fill(PASSWORD);
-  await press(colleague, "Sign in");
+  await accept(colleague, link, PASSWORD);
   await colleague.getByRole("link", { name: "shop" }).waitFor();
   assert.equal(await colleague.getByText("hello").count(), 0);
   await colleague.getByRole("link", { name: "shop" }).click();

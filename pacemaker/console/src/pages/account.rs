@@ -1,8 +1,9 @@
-//! The visitor's own account: roles, session, password and tokens.
+//! The visitor's own account: roles, password, sessions and tokens.
 
 use std::sync::Arc;
 
 use axum::Router;
+use common::api::account::{AccountSession, AccountView, END_OTHER_SESSIONS, END_SESSION, VIEW};
 use common::api::applications::LIST as APPLICATIONS;
 use common::api::sessions::{LogInProof, PASSWORD_MIN_CHARACTERS};
 use common::api::tokens::{CREATE, CreateToken, LIST, REVOKE, TokenView};
@@ -16,20 +17,26 @@ use common::time::Span;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::entry::{new_session, no_randomness};
+use super::entry::{code_input, is_about_code, new_session, no_randomness};
 use super::people::{places, role_in_words, scope, wrong};
+use super::second_factor;
 use crate::api_calls::{PageResult, Visitor};
-use crate::labels::time;
+use crate::labels::{filled, time};
 use crate::page::{FormResponse, Page, Section, ask, form, go, page};
 use crate::{Console, session};
 
 /// The start of a token, as in `pm token create`, by which scanners recognize one that has leaked.
 const TOKEN_PREFIX: &str = "pm_";
 
+/// The part of the manual about the account.
+pub(super) const MANUAL: &str = "console.md#my-account";
+
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/account", page(show))
         .route("/account/password", form(change_password))
+        .route("/account/sessions/end", form(end_other_sessions))
+        .route("/account/sessions/{session}/end", form(end_session))
         .route("/account/tokens", form(create_token))
         .route("/account/tokens/{token}/revoke", form(revoke))
 }
@@ -44,17 +51,21 @@ struct AccountQuery {
 async fn show(visitor: Visitor, (): (), asked: AccountQuery) -> PageResult<Page> {
     let rights = visitor.rights().await?;
     let who = rights.who();
-    let mut page = Page::new(Section::Outside, "My account").still(html! {
+    let mut page = Page::new(Section::Outside, "My account").explained_in(MANUAL).still(html! {
         div .head { h1 { "My account" } }
         @if asked.changed { p .note role="status" { "Your password was changed, and your other sessions have ended." } }
         dl .facts {
             dt { @if who.is_person { "Name" } @else { "Token" } } dd { (who.name) }
             dt { "Roles" } dd { @for role in &who.roles { div { (role_in_words(role)) } } @if who.roles.is_empty() { "None" } }
-            @if let Some(expires) = who.expires { dt { "This session ends" } dd { (time(expires)) } }
+            @if let Some(expires) = who.expires.filter(|_| !who.is_person) { dt { "Expires" } dd { (time(expires)) } }
         }
     });
     if who.is_person {
-        page = page.still(password_form());
+        let account = visitor.get(&VIEW, (), &NoQuery {}).await?;
+        page = page.still(html! {
+            @if account.has_password { (password_form(&account)) (second_factor::section(&account)) }
+            (sessions(&account.sessions))
+        });
     }
     // The token of a program cannot create more tokens, unless it is an administrator's.
     let may_create = who.is_person || rights.everywhere(UserRole::Admin);
@@ -85,17 +96,52 @@ async fn show(visitor: Visitor, (): (), asked: AccountQuery) -> PageResult<Page>
     }))
 }
 
-fn password_form() -> Markup {
+fn password_form(account: &AccountView) -> Markup {
     html! {
         h2 { "Password" }
         form .fields method="post" action="/account/password" {
             label { "Current password" input type="password" name="password" autocomplete="current-password" required; }
             label { "New password" input type="password" name="new" autocomplete="new-password" minlength=(PASSWORD_MIN_CHARACTERS) required; }
             label { "Repeat new password" input type="password" name="again" autocomplete="new-password" required; }
+            @if account.has_second_factor { label { "Code from your authenticator app" (code_input()) } }
             button { "Change password" }
-            p .hint { "This ends all your other sessions. If you sign in with your company's provider, change your password there." }
+            p .hint { "This ends all your other sessions." }
         }
     }
+}
+
+fn sessions(sessions: &[AccountSession]) -> Markup {
+    html! {
+        h2 { "Sessions" }
+        table .rows {
+            thead { tr { th { "Signed in" } th { "Last used" } th .wide { "Expires" } th { span .unseen { "Actions" } } } }
+            tbody { @for session in sessions { tr {
+                th scope="row" { (time(session.created)) @if let Some(address) = session.address { small { "from " (address) } } }
+                td { @match session.last_used { _ if session.is_current => "now", Some(at) => (time(at)), None => "–" } }
+                td .wide { (time(session.expires)) }
+                td .actions {
+                    @if session.is_current { "This session" }
+                    @else { form method="post" action={ "/account/sessions/" (session.id) "/end" } { button .quiet { "End" } } }
+                }
+            } } }
+        }
+        @if sessions.len() > 1 {
+            form .inline method="post" action="/account/sessions/end" {
+                button { "End all other sessions" }
+                span .hint { "This includes those of " code { "pm login" } ". Tokens stay valid." }
+            }
+        }
+    }
+}
+
+async fn end_session(visitor: Visitor, id: TokenId, _: NoQuery) -> PageResult<FormResponse> {
+    visitor.change(&END_SESSION, id, &()).await?;
+    go("/account")
+}
+
+async fn end_other_sessions(visitor: Visitor, (): (), _: NoQuery) -> PageResult<FormResponse> {
+    visitor.change(&END_OTHER_SESSIONS, (), &()).await?;
+    go("/account")
 }
 
 fn list(tokens: &[TokenView]) -> Markup {
@@ -131,6 +177,8 @@ struct PasswordForm {
     password: String,
     new: String,
     again: String,
+    #[serde(default)]
+    code: String,
 }
 
 async fn change_password(visitor: Visitor, (): (), form: PasswordForm) -> PageResult<FormResponse> {
@@ -143,11 +191,16 @@ async fn change_password(visitor: Visitor, (): (), form: PasswordForm) -> PageRe
     let proof = LogInProof::Password {
         name,
         password: Secret::new(form.password),
+        code: filled(&form.code).map(|code| Secret::new(code.to_owned())),
         new_password: Some(Secret::new(form.new)),
     };
     match new_session(&visitor, proof).await {
         Ok(token) => Ok(FormResponse::SignIn(token, "/account?changed=true")),
         // The visitor is still signed in.
+        Err(refusal) if is_about_code(&refusal.0) && form.code.trim().is_empty() => {
+            Err(unchanged("Enter the code from your authenticator app."))
+        }
+        Err(refusal) if is_about_code(&refusal.0) => Err(unchanged(refusal.0.words())),
         Err(refusal) if refusal.is_unknown() => Err(unchanged("The current password is wrong.")),
         Err(refusal) => Err(refusal),
     }

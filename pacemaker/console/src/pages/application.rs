@@ -1,5 +1,6 @@
 //! The pages of an application, which share their heading and tabs.
 
+mod add_cron;
 mod adding;
 mod crons;
 mod domains;
@@ -38,6 +39,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         services::routes(),
         domains::routes(),
         crons::routes(),
+        add_cron::routes(),
         repository::routes(),
         more::routes(),
     ]
@@ -46,7 +48,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 /// The tabs: path below that of the application, and label.
-const TABS: [(&str, &str); 9] = [
+pub(super) const TABS: [(&str, &str); 9] = [
     ("", "Overview"),
     ("/logs", "Logs"),
     ("/releases", "Releases"),
@@ -57,6 +59,21 @@ const TABS: [(&str, &str); 9] = [
     ("/repository", "Repository"),
     ("/more", "More"),
 ];
+
+/// The part of the manual that explains a tab.
+pub(super) fn manual_of(tab: &str) -> &'static str {
+    match tab {
+        "" => "console.md#problems",
+        "/releases" => "settings.md#releases",
+        "/settings" => "settings.md",
+        "/services" => "databases.md",
+        "/domains" => "https.md#domains",
+        "/crons" => "crons.md",
+        "/repository" => "repositories.md#from-a-forge",
+        "/more" => "settings.md#running-a-command",
+        _ => "console.md#pages",
+    }
+}
 
 /// An application, and the visitor's rights.
 struct ApplicationPage {
@@ -92,7 +109,9 @@ impl ApplicationPage {
         let name = TABS.iter().find(|(path, _)| *path == tab);
         let name = name.map_or("", |(_, name)| name);
         let title = format!("{name} · {}", self.view.name);
-        Page::new(Section::Applications, title).live("head", self.head(tab))
+        Page::new(Section::Applications, title)
+            .explained_in(manual_of(tab))
+            .live("head", self.head(tab))
     }
 
     fn head(&self, tab: &str) -> Markup {
@@ -104,9 +123,11 @@ impl ApplicationPage {
                 (state(tone, &words))
                 @if let Some(job) = view.job { a href={ "/jobs/" (job) } { "View progress" } }
                 span .space {}
-                @for url in view.urls.iter().take(1) { a .button href=(url) rel="noreferrer" { "Open" } }
-                @if self.may_change() && view.current.is_some() {
-                    form method="post" action=(self.path("/restart")) { button { "Restart" } }
+                div .actions {
+                    @for url in view.urls.iter().take(1) { a .button href=(url) rel="noreferrer" { "Open" } }
+                    @if self.may_change() && view.current.is_some() {
+                        form method="post" action=(self.path("/restart")) { button { "Restart" } }
+                    }
                 }
             }
             nav .tabs aria-label="Application" {

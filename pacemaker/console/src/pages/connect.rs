@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use super::entry::no_randomness;
 use crate::api_calls::{PageResult, Visitor};
 use crate::labels::{capitalized, filled};
-use crate::page::{FormResponse, Page, Section, form, go, page, sentence};
+use crate::page::{FormResponse, Page, Section, field_error, form, go, page};
 use crate::{Console, session};
 
 /// The form's timeout for a fetch. A wrong address fails sooner; a large repository is followed on its own page.
@@ -77,6 +77,7 @@ async fn form_page(
     let workspaces = workspaces?;
     let workspaces = rights?.among(UserRole::Developer, &workspaces);
     let page = Page::new(Section::Applications, "Deploy a repository")
+        .explained_in("console.md#deploying-a-repository")
         .still(html! { h1 { "Deploy a repository" } });
     if workspaces.is_empty() {
         return Ok(page.still(
@@ -85,7 +86,7 @@ async fn form_page(
     }
     let below = |name: &str| -> Markup {
         let error = error.filter(|(field, _)| *field == name);
-        html! { @if let Some((field, why)) = error { p .trouble .refusal role="alert" data-field=(field) { (sentence(why)) } } }
+        html! { @if let Some((field, why)) = error { (field_error(field, why)) } }
     };
     Ok(page.still(html! {
         p { "The cluster fetches the repository, works out how to build the application, and runs it. "

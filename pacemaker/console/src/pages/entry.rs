@@ -7,6 +7,7 @@ use axum::Router;
 use axum::extract::{ConnectInfo, Query, Request, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
+use common::api::account::{CODE_REFUSED, CODE_REQUIRED};
 use common::api::people::PROVIDER;
 use common::api::sessions::{
     LOG_IN, LOG_OUT, LogInProof, LogInRequest, PASSWORD_MIN_CHARACTERS, WHO,
@@ -20,7 +21,8 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use crate::api_calls::{PageResult, Refusal, Visitor};
-use crate::page::{NOTHING, Page, Section, read_form, sentence};
+use crate::labels::filled;
+use crate::page::{Page, Section, field_error, read_form};
 use crate::{Console, guard, session};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -63,6 +65,8 @@ impl ReturnQuery {
 struct Login {
     name: String,
     password: String,
+    #[serde(default)]
+    code: String,
     #[serde(default)]
     next: String,
 }
@@ -117,7 +121,9 @@ async fn entrance(
     let issuer = provider.ok().and_then(|provider| provider.issuer);
     let issuer = issuer.map(|issuer| issuer.split("://").last().unwrap_or_default().to_owned());
     let again = serde_urlencoded::to_string([("next", next)]).unwrap_or_default();
-    let page = Page::new(Section::Outside, "Sign in").still(html! {
+    let needs_code = problem.is_some_and(is_about_code);
+    let page = Page::new(Section::Outside, "Sign in");
+    let page = page.explained_in("console.md#signing-in").still(html! {
         div .entrance {
             h1 { "Sign in" }
             (complaint(problem))
@@ -125,10 +131,11 @@ async fn entrance(
                 a .button .main href={ "/sign-in/provider?" (again) } { "Sign in with " (issuer) }
                 p .hint { "Or use a password:" }
             }
-            form method="post" action="/sign-in" {
+            form method="post" action="/sign-in" data-in-place {
                 input type="hidden" name="next" value=(next);
                 label { "Name" input name="name" value=(name) autocomplete="username" autocapitalize="none" required autofocus; }
                 label { "Password" input type="password" name="password" autocomplete="current-password" required; }
+                label hidden[!needs_code] { "Code" (code_input()) }
                 button .main { "Sign in" }
             }
             details {
@@ -139,7 +146,7 @@ async fn entrance(
                     button { "Sign in" }
                 }
             }
-            p .hint { "No password yet, or forgot it? Ask an administrator for a link." }
+            p .hint { "No password yet, or lost your password or authenticator app? Ask an administrator for a link." }
             @if guard::is_local(headers) { p .hint { "On the cluster's own machine, " code { "pm console" } " signs you in without a password." } }
         }
     });
@@ -147,17 +154,31 @@ async fn entrance(
     (status.unwrap_or_default(), page).into_response()
 }
 
+/// The field for the code of an authenticator app.
+pub(super) fn code_input() -> Markup {
+    html! { input name="code" inputmode="numeric" autocomplete="one-time-code"; }
+}
+
+/// True if the password was right, but the code was missing or not accepted.
+pub(super) fn is_about_code(problem: &Problem) -> bool {
+    [CODE_REQUIRED, CODE_REFUSED].contains(&problem.code.as_str())
+}
+
 /// The error of the last attempt.
 fn complaint(problem: Option<&Problem>) -> Markup {
-    problem.map_or(NOTHING, |problem| {
-        let is_busy = problem.status == StatusCode::SERVICE_UNAVAILABLE.as_u16();
-        let words = if is_busy {
-            "The cluster is busy. Try again in a moment."
-        } else {
-            problem.words()
-        };
-        html! { p .trouble role="alert" { (sentence(words)) } }
-    })
+    html! {
+        @match problem {
+            None => {},
+            Some(problem) if problem.code == CODE_REQUIRED => {
+                p .hint .refusal role="status" data-field="code" { "Enter the code from your authenticator app." }
+            },
+            Some(problem) if is_about_code(problem) => (field_error("code", problem.words())),
+            Some(problem) if problem.status == StatusCode::SERVICE_UNAVAILABLE.as_u16() => {
+                (field_error("password", "The cluster is busy. Try again in a moment."))
+            },
+            Some(problem) => (field_error("password", problem.words())),
+        }
+    }
 }
 
 /// The page that explains why passwords are not accepted over an unencrypted connection.
@@ -191,6 +212,7 @@ async fn sign_in(visitor: Visitor, headers: HeaderMap, request: Request) -> Resp
             let proof = LogInProof::Password {
                 name,
                 password,
+                code: filled(&login.code).map(|code| Secret::new(code.to_owned())),
                 new_password,
             };
             begin(&visitor, &headers, proof).await

@@ -86,7 +86,7 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
                     button .main { "Invite" }
                     button formaction="/people/role" { "Change role only" }
                 }
-                p .hint { "Inviting creates a link for you to send. For a user who forgot the password, choose " b { "New link" } " in the list: all roles are kept." }
+                p .hint { "Inviting creates a link for you to send. For a user who lost the password or the authenticator app, choose " b { "New link" } " in the list: all roles are kept." }
             }
         }))
 }
@@ -127,7 +127,7 @@ fn row(person: &PersonView) -> Markup {
                     LoginKind::Invited => small { (state(Tone::Busy, "Invited"))
                         @if let Some(until) = person.invited_until { ", expires " (time(until)) } },
                     LoginKind::Provider => small { "Signs in with the provider" },
-                    LoginKind::Password => {},
+                    LoginKind::Password => @if person.has_second_factor { small { "Two-factor authentication" } },
                 }
             }
             td {
@@ -245,7 +245,7 @@ async fn link(
         h1 { "Link for " (name) }
         p { "Send them this link:" }
         p { code .long data-copy { (link) } }
-        p .hint { "Works once, expires in 7 days. Copy it now: you will not see it again." }
+        p .hint { "Works once, expires in 7 days, and turns off the user's two-factor authentication when it is used. Copy it now: you will not see it again." }
         p { a .button href="/people" { "All users" } }
     });
     Ok(FormResponse::Show(Box::new(page)))

@@ -1,5 +1,6 @@
 //! The backups of all services, and what takes the space on the disks of nodes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::Router;
@@ -50,7 +51,16 @@ async fn show(visitor: Visitor, (): (), asked: StorageQuery) -> PageResult<Page>
 
 fn backups(views: &[ApplicationView]) -> Markup {
     let mut rows = Vec::new();
-    for view in views {
+    // The directory of a managed server needs no backups, because its service has them.
+    let services = views
+        .iter()
+        .flat_map(|view| view.services.iter().map(move |one| (view, one)));
+    let servers: BTreeSet<_> = services
+        .filter_map(|(view, service)| Some((&view.workspace, service.server.as_ref()?.as_str())))
+        .collect();
+    let is_server =
+        |view: &ApplicationView| servers.contains(&(&view.workspace, view.name.as_str()));
+    for view in views.iter().filter(|view| !is_server(view)) {
         let own = view.services.iter().filter(|service| service.of.is_none());
         rows.extend(own.map(|service| (backup_state(view, service), view, service)));
     }

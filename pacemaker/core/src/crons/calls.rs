@@ -106,7 +106,7 @@ impl State {
         };
         let version = application.versions.get(&instance.version);
         let is_request = |key| {
-            let spec = version.and_then(|version| cron_spec(version, key));
+            let spec = version.and_then(|version| cron_spec(application, version, key));
             spec.is_none_or(|spec| spec.command.is_none())
         };
         let crons = application.crons.iter();
@@ -140,7 +140,7 @@ impl State {
         }
         let application = self.applications.get(&run.application)?;
         let version = application.versions.get(&run.version)?;
-        let spec = cron_spec(version, &run.cron)?;
+        let spec = cron_spec(application, version, &run.cron)?;
         let instance_type = version.instance_type(&run.cron.instance_type)?;
         Some(CronCall {
             run: run.id,
@@ -174,28 +174,37 @@ impl State {
     }
 }
 
-/// The definition of a cron in a version's manifest.
-pub(crate) fn cron_spec<'a>(version: &'a Version, cron: &CronKey) -> Option<&'a CronSpec> {
-    let instance_type = version.instance_type(&cron.instance_type)?;
-    let mut crons = instance_type.crons.iter();
-    crons.find(|spec| spec.name == cron.name)
+/// The definition of a cron while a version is current: the one that was added, or else that of the manifest.
+pub(crate) fn cron_spec<'a>(
+    application: &'a Application,
+    version: &'a Version,
+    cron: &CronKey,
+) -> Option<&'a CronSpec> {
+    let mut crons = version.instance_type(&cron.instance_type)?.crons.iter();
+    let added = application.added_crons.get(cron);
+    added.or_else(|| crons.find(|spec| spec.name == cron.name))
 }
 
-/// The crons of a version.
-pub(crate) fn cron_specs(version: &Version) -> impl Iterator<Item = (CronKey, &CronSpec)> {
-    version
-        .spec
-        .instance_types
-        .iter()
-        .flat_map(|instance_type| {
-            instance_type.crons.iter().map(|spec| {
-                let key = CronKey {
-                    instance_type: instance_type.name.clone(),
-                    name: spec.name.clone(),
-                };
-                (key, spec)
-            })
+/// The crons that run while a version is current.
+pub(crate) fn cron_specs<'a>(
+    application: &'a Application,
+    version: &'a Version,
+) -> impl Iterator<Item = (CronKey, &'a CronSpec)> {
+    let types = version.spec.instance_types.iter();
+    let of_manifest = types.flat_map(|instance_type| {
+        instance_type.crons.iter().map(|spec| {
+            let key = CronKey {
+                instance_type: instance_type.name.clone(),
+                name: spec.name.clone(),
+            };
+            (key, spec)
         })
+    });
+    let added = application.added_crons.iter();
+    let added = added.filter(|(key, _)| version.instance_type(&key.instance_type).is_some());
+    of_manifest
+        .filter(|(key, _)| !application.added_crons.contains_key(key))
+        .chain(added.map(|(key, spec)| (key.clone(), spec)))
 }
 
 fn credentials_of(spec: &CronSpec) -> Option<BasicCredentials> {

@@ -71,7 +71,7 @@ impl State {
 /// Describes a cron that is never due, because this program cannot read its schedule.
 fn unread(application: &Application, key: &CronKey) -> Option<String> {
     let number = application.crons_version.or(application.current)?;
-    let spec = cron_spec(application.versions.get(&number)?, key)?;
+    let spec = cron_spec(application, application.versions.get(&number)?, key)?;
     let what = match (spec.runspec.is_known(), spec.timezone.is_known()) {
         (true, true) => return None,
         (false, _) => format!("expression `{}`", spec.runspec),

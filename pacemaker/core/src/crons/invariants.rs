@@ -6,6 +6,7 @@ use common::application::{CronKey, Overlap};
 use common::id::RunId;
 use common::time::Timestamp;
 
+use super::calls::cron_spec;
 use crate::limits::{
     CRON_FIRED_SPANS, CRON_LIVE_MAX, CRON_RUNNING_MAX, CRON_RUNS_KEPT, CRON_RUNS_MAX,
 };
@@ -123,9 +124,8 @@ impl State {
         }
         let number = application.crons_version;
         let version = number.and_then(|number| application.versions.get(&number));
-        let is_wanted = version
-            .and_then(|version| version.instance_type(&key.instance_type))
-            .is_some_and(|spec| spec.crons.iter().any(|cron| cron.name == key.name));
+        let is_wanted =
+            version.is_some_and(|version| cron_spec(application, version, key).is_some());
         if is_wanted != record.policy.is_some() {
             broken.push("differs from its version".to_owned());
         }

@@ -1,4 +1,4 @@
-//! The crons of an application, which are those of its current version.
+//! The crons of an application, which are those of its current version and those that users have added.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,8 @@ impl Transition<'_> {
         };
         let specs_of = |number| {
             let version = application.versions.get(&number);
-            version.into_iter().flat_map(cron_specs)
+            let specs = version.map(|version| cron_specs(application, version));
+            specs.into_iter().flatten()
         };
         let wanted: BTreeMap<CronKey, &CronSpec> = specs_of(number).collect();
         if wanted.is_empty() && application.crons.is_empty() {
@@ -108,7 +109,7 @@ impl Transition<'_> {
         self.touch_crons(id);
     }
 
-    fn leave_cron(&mut self, id: ApplicationId, key: &CronKey, why: &str) {
+    pub(super) fn leave_cron(&mut self, id: ApplicationId, key: &CronKey, why: &str) {
         let Some(record) = self.cron(id, key) else {
             return;
         };
@@ -134,7 +135,7 @@ impl Transition<'_> {
         let kept: BTreeSet<CronKey> = application
             .versions
             .values()
-            .flat_map(cron_specs)
+            .flat_map(|version| cron_specs(application, version))
             .map(|(key, _)| key)
             .collect();
         for key in gone {

@@ -82,7 +82,7 @@ impl State {
         let number = application.crons_version.or(application.current);
         let version = number.and_then(|number| application.versions.get(&number));
         let crons = application.crons.iter().filter_map(|(key, record)| {
-            let spec = cron_spec(version?, key)?;
+            let spec = cron_spec(application, version?, key)?;
             record.policy?;
             Some(self.cron_view(application, key, (record, spec), wall))
         });
@@ -113,6 +113,7 @@ impl State {
             },
             uri: spec.uri.clone(),
             command: spec.command.clone(),
+            is_added: application.added_crons.contains_key(key),
             suspended: record.suspended,
             next: is_fired.then(next).flatten(),
             running: record.live.iter().copied().collect(),

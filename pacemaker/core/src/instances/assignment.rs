@@ -90,7 +90,7 @@ impl State {
             stop: spec.stop.clone(),
             start_timeout: spec.start_timeout,
             standalone_wait: spec.standalone_wait,
-            cron_key: has_crons(version)
+            cron_key: has_crons(application, version)
                 .then(|| application.cron_key.clone())
                 .flatten(),
             hostname: match spec.standalone {
@@ -200,7 +200,8 @@ impl State {
 }
 
 /// Every instance of a version with crons can check their signatures, whichever type they call.
-fn has_crons(version: &Version) -> bool {
+fn has_crons(application: &Application, version: &Version) -> bool {
     let mut types = version.spec.instance_types.iter();
-    types.any(|instance_type| !instance_type.crons.is_empty())
+    !application.added_crons.is_empty()
+        || types.any(|instance_type| !instance_type.crons.is_empty())
 }

@@ -277,6 +277,7 @@ impl Person {
             groups: BTreeSet::new(),
             invitation: None,
             password: None,
+            second_factor: None,
             subject: None,
             created,
             by,

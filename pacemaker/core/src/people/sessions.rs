@@ -11,10 +11,11 @@ use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use super::second_factor::SECOND_FACTOR;
 use crate::limits::SESSIONS_PER_PERSON_MAX;
 use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
-use crate::records::people::{Person, Session};
+use crate::records::people::{Person, SecondFactor, Session};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -36,6 +37,9 @@ pub struct LogIn {
     pub address: Option<IpAddr>,
     /// What the proposer has checked.
     pub proof: Proof,
+    /// The key and the time step of the code that the proposer has checked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<SecondFactor>,
     /// The argon2 hash of a new password. It ends all other sessions of the user.
     pub password: Option<Secret>,
 }
@@ -66,11 +70,21 @@ pub struct Claims {
 
 impl LogCommand for LogIn {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(
+            self.code
+                .as_ref()
+                .map_or(Feature::SECOND, |_| SECOND_FACTOR),
+        )
     }
 
-    fn audit(&self, _state: &State) -> Option<AuditNote> {
-        let text = format!("set a password for `{}`", self.person);
+    fn audit(&self, state: &State) -> Option<AuditNote> {
+        let mut text = format!("set a password for `{}`", self.person);
+        let person = state.people.persons.get(&self.person);
+        if matches!(self.proof, Proof::Invitation(_))
+            && person.is_some_and(|person| person.second_factor.is_some())
+        {
+            text.push_str(" with an invitation, which turned off two-factor authentication");
+        }
         self.password.is_some().then(|| AuditNote::access(text))
     }
 
@@ -99,9 +113,13 @@ impl LogCommand for LogIn {
                 said.retain(|_, until| now < *until);
                 said.insert(claims.said.clone(), now.after(SAID_KEPT));
             }
-            // The provider was not involved, so the groups are unknown.
-            Proof::Invitation(_) => person.groups.clear(),
-            Proof::Password(_) => {}
+            Proof::Invitation(_) => {
+                // The provider was not involved, so the groups are unknown.
+                person.groups.clear();
+                // This is the way back for a user who has lost the device.
+                person.second_factor = None;
+            }
+            Proof::Password(_) => person.use_code(self.code.as_ref())?,
         }
         if let Some(password) = &self.password {
             person.password = Some(password.clone());

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::VersionState;
-use common::application::{CronKey, HOME, InstanceTypeSpec, ServiceSpec, VersionSpec};
+use common::application::{CronKey, CronSpec, HOME, InstanceTypeSpec, ServiceSpec, VersionSpec};
 use common::assignment::{PackageReference, ServiceCredentials};
 use common::id::{
     ApplicationId, ApplicationName, Generation, HostPattern, InstanceId, InstanceTypeName, JobId,
@@ -65,6 +65,9 @@ pub struct Application {
     /// Its crons. Each is kept as long as any kept version has it.
     #[serde(default)]
     pub crons: BTreeMap<CronKey, CronRecord>,
+    /// Crons in addition to those of its manifest. Each overrides the manifest's cron with the same key.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub added_crons: BTreeMap<CronKey, CronSpec>,
     /// The version whose crons fire: the one that was current last.
     #[serde(default)]
     pub crons_version: Option<VersionNumber>,
@@ -255,6 +258,7 @@ impl Application {
             warm: None,
             changed: Generation(0),
             crons: BTreeMap::new(),
+            added_crons: BTreeMap::new(),
             crons_version: None,
             crons_changed: Generation(0),
             cron_key: None,

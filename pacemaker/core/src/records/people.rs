@@ -11,6 +11,8 @@ use common::secret::Secret;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::records::settings::Sealed;
+
 /// The author of changes that the cluster makes by itself.
 pub const PLATFORM: &str = "paasmaker";
 
@@ -60,6 +62,9 @@ pub struct Person {
     pub invitation: Option<Invitation>,
     /// The argon2 hash of the password, as a PHC string.
     pub password: Option<Secret>,
+    /// The second factor for logins with the password.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub second_factor: Option<SecondFactor>,
     /// The provider's identifier of the user: the issuer and its subject.
     pub subject: Option<String>,
     /// When the user was added.
@@ -68,6 +73,15 @@ pub struct Person {
     pub by: Option<String>,
     /// The last login.
     pub last_login: Option<Timestamp>,
+}
+
+/// The key of a user's authenticator app, and its last code that was accepted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecondFactor {
+    /// The key, in Base32.
+    pub key: Sealed,
+    /// The time step of that code. Only codes of later steps are accepted, so each works once.
+    pub step: u64,
 }
 
 /// An administrator's invitation to log in for the first time.

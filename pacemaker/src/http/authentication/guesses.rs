@@ -5,6 +5,9 @@
 //! lock a user out. If a user's password is guessed from many addresses, each address has fewer free attempts. Unknown
 //! users are counted in the same way, so that nothing tells them apart. Each pacemaker counts on its own, and forgets
 //! after an hour.
+//!
+//! Codes of a second factor have only six digits, so wrong ones are counted for the user from all addresses together.
+//! Only someone who knows the password can make a user wait this way.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -25,6 +28,8 @@ const FREE_OF_ADDRESS: u32 = 50;
 const MANY: u32 = 100;
 /// The longest wait.
 const WAIT_MAX: Duration = Duration::from_secs(60);
+/// The longest wait after wrong codes. A guess has a chance of three in a million.
+const CODE_WAIT_MAX: Duration = Duration::from_secs(900);
 /// How long wrong attempts are remembered after the last one.
 const KEPT: Duration = Duration::from_secs(3600);
 /// The most counts that are kept, some megabytes; beyond that, the oldest tenth is forgotten.
@@ -39,6 +44,8 @@ enum Subject {
     Address(Option<IpAddr>),
     /// A user at an address.
     Both(PersonName, Option<IpAddr>),
+    /// The codes of a user's second factor.
+    Codes(PersonName),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -70,19 +77,33 @@ impl Guesses {
     /// Counts an attempt that names no user, or says how long to wait.
     pub(crate) fn take_from(&self, address: Option<IpAddr>) -> ApiResult<()> {
         let subject = Subject::Address(address.map(network));
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let now = Instant::now();
-        let wait = left(&counts, &subject, FREE_OF_ADDRESS, now);
-        if wait.is_none() {
-            count(&mut counts, [subject], now);
-        }
-        answer(wait)
+        answer(self.take_one(subject, FREE_OF_ADDRESS, Instant::now()))
     }
 
     /// Takes back such an attempt.
     pub(crate) fn forgive_from(&self, address: Option<IpAddr>) {
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         forgive_one(&mut counts, &Subject::Address(address.map(network)));
+    }
+
+    /// Counts a code as wrong before it is checked, or says how long to wait.
+    pub(crate) fn take_code(&self, person: &PersonName) -> ApiResult<()> {
+        answer(self.take_one(Subject::Codes(person.clone()), FREE, Instant::now()))
+    }
+
+    /// Forgets the wrong codes of a user.
+    pub(crate) fn forgive_codes(&self, person: &PersonName) {
+        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        counts.remove(&Subject::Codes(person.clone()));
+    }
+
+    fn take_one(&self, subject: Subject, free: u32, now: Instant) -> Option<Duration> {
+        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let wait = left(&counts, &subject, free, now);
+        if wait.is_none() {
+            count(&mut counts, [subject], now);
+        }
+        wait
     }
 
     fn take_at(
@@ -117,7 +138,11 @@ type Counts = HashMap<Subject, FailedLogins>;
 /// How long the next attempt still has to wait.
 fn left(counts: &Counts, subject: &Subject, free: u32, now: Instant) -> Option<Duration> {
     let wrong = counts.get(subject).filter(|wrong| wrong.is_kept(now))?;
-    wait_after(wrong.count, free)
+    let longest = match subject {
+        Subject::Codes(_) => CODE_WAIT_MAX,
+        Subject::Person(_) | Subject::Address(_) | Subject::Both(..) => WAIT_MAX,
+    };
+    wait_after(wrong.count, free, longest)
         .checked_sub(now.saturating_duration_since(wrong.last))
         .filter(|left| !left.is_zero())
 }
@@ -130,7 +155,8 @@ fn count(counts: &mut Counts, subjects: impl IntoIterator<Item = Subject>, now: 
         let mut times: Vec<Instant> = counts.values().map(|wrong| wrong.last).collect();
         times.sort_unstable();
         let cut = times.get(COUNTED_MAX / 10).copied().unwrap_or(now);
-        counts.retain(|_, wrong| wrong.last > cut);
+        // Otherwise, a flood of other names would reset the wait for codes. There is at most one such count per user.
+        counts.retain(|subject, wrong| wrong.last > cut || matches!(subject, Subject::Codes(_)));
     }
     for subject in subjects {
         let wrong = counts.entry(subject).or_insert(FailedLogins {
@@ -187,11 +213,11 @@ fn network(address: IpAddr) -> IpAddr {
     }
 }
 
-fn wait_after(wrong: u32, free: u32) -> Duration {
+fn wait_after(wrong: u32, free: u32, longest: Duration) -> Duration {
     let Some(beyond) = wrong.checked_sub(free) else {
         return Duration::ZERO;
     };
-    host::Backoff::new(Duration::from_secs(1), WAIT_MAX).wait_after(beyond.saturating_add(1))
+    host::Backoff::new(Duration::from_secs(1), longest).wait_after(beyond.saturating_add(1))
 }
 
 #[cfg(test)]
@@ -241,6 +267,18 @@ mod tests {
         assert_eq!(guesses.take_at(&ada, OFFICE, now), None);
         assert!(guesses.take_at(&ada, OFFICE, now).is_some());
         assert_eq!(guesses.take_at(&name("omar"), OFFICE, now), None);
+    }
+
+    #[test]
+    fn codes_can_be_guessed_about_a_hundred_times_a_day() {
+        let guesses = Guesses::default();
+        let start = Instant::now();
+
+        let seconds = (0..24 * 3600).map(|second| start + Duration::from_secs(second));
+        let waits = seconds.map(|now| guesses.take_one(Subject::Codes(name("ada")), FREE, now));
+        let taken = waits.filter(Option::is_none).count();
+
+        assert!((96..115).contains(&taken), "{taken} attempts in a day");
     }
 
     #[test]

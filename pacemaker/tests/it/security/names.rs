@@ -58,6 +58,7 @@ impl Names {
             "{instance}",
             "{run}",
             "{token}",
+            "{session}",
             "{channel}",
         ];
         numbers

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use common::api::tokens::CreateToken;
 use common::api::{
-    applications, backups, buckets, certificates, changes, cluster, crons, domains, git, imports,
-    instances, jobs, nodes, notifications, offers, packages, people, recovery, repositories,
-    routes, runs, runtimes, services, sessions, settings, statistics, tokens, upgrades, why,
-    workspaces,
+    account, applications, backups, buckets, certificates, changes, cluster, crons, domains, git,
+    imports, instances, jobs, nodes, notifications, offers, packages, people, recovery,
+    repositories, routes, runs, runtimes, services, sessions, settings, statistics, tokens,
+    upgrades, why, workspaces,
 };
 use common::digest::Digest;
 use common::id::{NodeId, WorkspaceStub};
@@ -191,6 +191,7 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("post", runs::RUN.path, User(Developer)),
     ("post", runs::START.path, User(Developer)),
     ("get", settings::LIST.path, User(Developer)),
+    ("get", settings::OF_MANIFEST.path, User(Developer)),
     ("post", settings::CHANGE.path, Anywhere(Developer)),
     ("get", jobs::LIST.path, Anywhere(Viewer)),
     ("get", jobs::VIEW.path, User(Viewer)),
@@ -198,6 +199,8 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("get", jobs::LOG.path, User(Viewer)),
     ("get", instances::LOG.path, User(Viewer)),
     ("get", crons::LIST.path, User(Viewer)),
+    ("post", crons::ADD.path, User(Developer)),
+    ("post", crons::REMOVE.path, User(Developer)),
     ("post", crons::SUSPEND.path, User(Developer)),
     ("post", crons::RESUME.path, User(Developer)),
     ("get", crons::RUNS.path, User(Viewer)),
@@ -218,6 +221,10 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("get", sessions::WHO.path, Known),
     ("delete", sessions::LOG_OUT.path, Known),
     ("post", sessions::OPEN_CONSOLE.path, Anywhere(Viewer)),
+    ("get", account::VIEW.path, Known),
+    ("delete", account::END_SESSION.path, Known),
+    ("delete", account::END_OTHER_SESSIONS.path, Known),
+    ("put", account::SET_SECOND_FACTOR.path, Known),
     ("get", changes::LIST.path, Anywhere(Viewer)),
     ("get", nodes::LIST.path, User(Viewer)),
     ("get", nodes::VIEW.path, User(Viewer)),
@@ -448,6 +455,7 @@ async fn s2_every_endpoint_is_for_those_it_is_for() {
             "{instance}",
             "{run}",
             "{token}",
+            "{session}",
             "{channel}",
             "{person}",
         ]

@@ -10,11 +10,11 @@ use common::api::{CronRequest, CronRunState, CronRunView, CronView, NoQuery};
 use common::id::{ApplicationId, RunId};
 use maud::{Markup, html};
 
-use super::ApplicationPage;
+use super::{ApplicationPage, add_cron};
 use crate::api_calls::{PageResult, Visitor};
 use crate::labels::{Tone, state, time, took, word};
 use crate::output::{Lines, viewer};
-use crate::page::{FormResponse, Page, form, go, page, sentence};
+use crate::page::{FormResponse, Page, ask, form, go, page, sentence};
 use crate::{Console, schedule};
 
 /// The number of runs to list.
@@ -40,16 +40,21 @@ async fn show(visitor: Visitor, id: ApplicationId, asked: RunFilter) -> PageResu
         visitor.get(&RUNS, id, &filter),
     );
     let (shown, crons, runs) = (shown?, crons?, runs?);
-    Ok(shown.page("/crons").live(
+    let page = shown.page("/crons").live(
         "crons",
         html! {
-            @if crons.is_empty() { p .empty { "No crons yet. Add them to an instance type in the manifest." } }
+            @if crons.is_empty() { p .empty { "No crons yet." } }
             @else {
                 table .rows {
                     thead { tr { th { "Cron" } th { "Last run" } th .wide { "Next run" } th { span .unseen { "Actions" } } } }
                     tbody { @for cron in &crons { (row(&shown, cron)) } }
                 }
             }
+        },
+    );
+    Ok(page.still(add_cron::section(&shown)).live(
+        "runs",
+        html! {
             @if let Some(cron) = &filter.cron {
                 h2 { "Runs of " (cron) " " a .button .quiet href=(shown.path("/crons")) { "Show all" } }
             } @else if !runs.is_empty() { h2 { "Runs" } }
@@ -58,7 +63,7 @@ async fn show(visitor: Visitor, id: ApplicationId, asked: RunFilter) -> PageResu
                     tr {
                         th scope="row" { a href=(shown.path(&format!("/runs/{}", run.id))) { (run.cron) } }
                         td { (run_state(run)) }
-                        td .wide { (time(run.scheduled)) }
+                        td { (time(run.scheduled)) }
                         td .wide { @if let Some(length) = run.duration { (took(length)) } }
                     }
                 } } }
@@ -71,6 +76,7 @@ fn row(shown: &ApplicationPage, cron: &CronView) -> Markup {
     let button = |action: &str, label: &str| {
         html! {
             form method="post" action=(shown.path(&format!("/crons/{action}"))) {
+                @if action == "remove" { (ask(&format!("Remove the cron {} and its past runs?", cron.name))) }
                 input type="hidden" name="cron" value=(cron.key());
                 button .quiet { (label) }
             }
@@ -79,13 +85,13 @@ fn row(shown: &ApplicationPage, cron: &CronView) -> Markup {
     html! {
         tr {
             th scope="row" {
-                a href={ "?" (serde_urlencoded::to_string([("cron", cron.key())]).unwrap_or_default()) } { (cron.key()) }
+                a href={ "?" (serde_urlencoded::to_string([("cron", cron.key())]).unwrap_or_default()) "#runs" } { (cron.key()) }
                 small {
                     @match schedule::in_words(&cron.runspec) {
                         Some(words) => span title=(cron.runspec) { (words) },
                         None => code { (cron.runspec) },
                     }
-                    " (" (cron.timezone) ")"
+                    " (" (cron.timezone) ")" @if !cron.is_added { ", from the manifest" }
                 }
                 small { @match &cron.command { Some(command) => code { (command) }, None => { (cron.method) " " (cron.uri) } } }
             }
@@ -94,6 +100,7 @@ fn row(shown: &ApplicationPage, cron: &CronView) -> Markup {
             td .actions { @if shown.may_change() {
                 (button("run", "Run now"))
                 @if cron.suspended { (button("resume", "Resume")) } @else { (button("suspend", "Suspend")) }
+                @if cron.is_added { (button("remove", "Remove")) }
             } }
         }
     }

@@ -134,7 +134,19 @@ async fn check(visitor: Visitor, id: ApplicationId, named: DomainForm) -> PageRe
         h2 { (domain) }
         @match &checked.missing {
             None => p { (state(Tone::Good, "The domain points to the routers.")) },
-            Some(missing) => section .trouble { p { (sentence(missing)) } },
+            Some(missing) => p .trouble { (sentence(missing)) },
+        }
+        @if !checked.routers.is_empty() {
+            p { "The DNS records that lead to the routers:" }
+            table .rows {
+                thead { tr { th { "Name" } th { "Type" } th { "Value" } } }
+                tbody { @for address in &checked.routers { tr {
+                    th scope="row" { code data-copy { (domain) } }
+                    td { @if address.is_ipv4() { "A" } @else { "AAAA" } }
+                    td { code data-copy { (address) } }
+                } } }
+            }
+            p .hint { "If the routers are behind a load balancer or NAT, use its public address instead." }
         }
         @if !checked.addresses.is_empty() {
             p .hint { "Addresses in DNS: " @for address in &checked.addresses { code { (address) } " " } }

@@ -181,6 +181,9 @@ fn versions(shown: &ApplicationPage, uses: &BTreeMap<InstanceId, Point>) -> Mark
         version.is_current || instances.any(|one| one.state != InstanceState::Stopped)
     });
     html! {
+        @if shown.view.versions.is_empty() {
+            p .empty { "Nothing is deployed yet. Use " code { "pm deploy" } ", " code { "git push" } " or the Repository tab." }
+        }
         @for version in with_instances {
             h2 { "Version " (version.number)
                 @if version.is_current { " " span .hint { "current" } }

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use axum::Router;
+use common::api::NoQuery;
 use common::api::settings::{
-    CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter, SettingView,
+    CHANGE, ChangeSettings, LIST, OF_MANIFEST, SettingChange, SettingFilter, SettingView,
 };
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName};
 use common::secret::Secret;
@@ -40,9 +41,10 @@ struct EditQuery {
 
 async fn show(visitor: Visitor, id: ApplicationId, chosen: EditQuery) -> PageResult<Page> {
     let filter = SettingFilter::default();
-    let (shown, settings) = tokio::join!(
+    let (shown, settings, of_manifest) = tokio::join!(
         ApplicationPage::of(&visitor, id),
         visitor.get(&LIST, id, &filter),
+        visitor.get(&OF_MANIFEST, id, &NoQuery {}),
     );
     let (shown, settings) = (shown?, settings?);
     let known = settings.iter().find(|setting| {
@@ -75,7 +77,30 @@ async fn show(visitor: Visitor, id: ApplicationId, chosen: EditQuery) -> PageRes
             }
             h2 { "Variables" }
         })
-        .live("settings", list(&shown, &settings)))
+        .live("settings", list(&shown, &settings))
+        .live("manifest", manifest_list(&of_manifest?, &settings)))
+}
+
+fn manifest_list(variables: &[SettingView], settings: &[SettingView]) -> Markup {
+    let is_overridden = |variable: &SettingView| {
+        let mut named = settings.iter().filter(|one| one.name == variable.name);
+        named.any(|one| one.instance_type.is_none() || one.instance_type == variable.instance_type)
+    };
+    html! {
+        @if !variables.is_empty() {
+            h2 { "Variables from the manifest" }
+            table .rows {
+                thead { tr { th { "Variable" } th { "Value" } } }
+                tbody { @for variable in variables { tr {
+                    th scope="row" { code { (variable.name) } @if let Some(one) = &variable.instance_type { small { "of " (one) } } }
+                    td .value {
+                        @match &variable.value { Some(value) => code { (value) }, None => em { "secret" } }
+                        @if is_overridden(variable) { small { "Overridden by the variable above" } }
+                    }
+                } } }
+            }
+        }
+    }
 }
 
 fn types(shown: &ApplicationPage, chosen: &str) -> Markup {
@@ -91,7 +116,7 @@ fn types(shown: &ApplicationPage, chosen: &str) -> Markup {
 
 fn list(shown: &ApplicationPage, settings: &[SettingView]) -> Markup {
     if settings.is_empty() {
-        return html! { p .empty { "No variables yet. Variables from the manifest are not listed here." } };
+        return html! { p .empty { "No variables yet." } };
     }
     html! {
         table .rows {

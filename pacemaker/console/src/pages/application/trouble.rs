@@ -2,7 +2,7 @@
 
 use common::api::repositories::VIEW as REPOSITORY;
 use common::api::why::EXPLAIN;
-use common::api::{ApplicationView, InstanceView, NoQuery, WhyQuery};
+use common::api::{ApplicationView, InstanceTypeView, InstanceView, NoQuery, WhyQuery};
 use common::instance::InstanceState;
 use common::job::{Job, JobKind, JobState};
 use maud::{Markup, html};
@@ -92,6 +92,12 @@ fn fault(instance: &InstanceView) -> Option<String> {
     }
 }
 
+/// The number of instances of a type that have no node yet.
+fn unplaced(one: &InstanceTypeView) -> usize {
+    let wanted = usize::try_from(one.quantity).unwrap_or(usize::MAX);
+    wanted.saturating_sub(one.instances.len())
+}
+
 /// The current problems, most direct cause first.
 fn causes(view: &ApplicationView) -> Vec<Markup> {
     let types = current(view).map_or(&[][..], |version| &version.instance_types);
@@ -107,9 +113,7 @@ fn causes(view: &ApplicationView) -> Vec<Markup> {
         })
     });
     let unplaced = types.iter().filter_map(|one| {
-        let lacking = usize::try_from(one.quantity)
-            .ok()?
-            .checked_sub(one.instances.len())?;
+        let lacking = unplaced(one);
         (lacking > 0)
             .then(|| html! { (one.name) ": no node yet for " (counted(lacking, "instance")) "." })
     });
@@ -150,7 +154,16 @@ async fn problems(visitor: &Visitor, shown: &ApplicationPage) -> Markup {
         application: Some(view.id),
         ..WhyQuery::default()
     };
-    let explanation = visitor.get(&EXPLAIN, (), &query).await.ok();
+    let causes = causes(view);
+    // The explanation is long. It only adds something if the cause is unknown, or no node takes an instance.
+    let mut types = current(view)
+        .into_iter()
+        .flat_map(|one| &one.instance_types);
+    let explanation = if causes.is_empty() || types.any(|one| unplaced(one) > 0) {
+        visitor.get(&EXPLAIN, (), &query).await.ok()
+    } else {
+        None
+    };
     let types = current(view)
         .into_iter()
         .flat_map(|one| &one.instance_types);
@@ -163,7 +176,7 @@ async fn problems(visitor: &Visitor, shown: &ApplicationPage) -> Markup {
     html! {
         section .trouble {
             h2 { (view.name) ": " (words) }
-            ul { @for cause in causes(view) { li { (cause) } } }
+            ul { @for cause in &causes { li { (cause) } } }
             @if let Some(failure) = failure { (last_lines(&failure.output_tail)) }
             div .actions {
                 a .button href=(shown.path("/logs")) { "View logs" }

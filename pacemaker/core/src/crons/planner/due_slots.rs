@@ -30,7 +30,8 @@ impl<'a> CronPlanBuilder<'a> {
         let version = application.crons_version;
         let version = version.and_then(|number| application.versions.get(&number));
         let mut all_due = Vec::new();
-        for (cron, spec) in version.into_iter().flat_map(cron_specs) {
+        let specs = version.map(|version| cron_specs(application, version));
+        for (cron, spec) in specs.into_iter().flatten() {
             let record = application.crons.get(&cron);
             let Some(record) = record.filter(|record| !record.suspended) else {
                 continue;

@@ -1,5 +1,6 @@
 //! What a user would tell of crons, one story per test.
 
+mod added;
 mod by_hand;
 mod leaders;
 mod lost;

@@ -311,10 +311,14 @@ impl CronWorld {
     }
 
     fn spec_of(&self, run: &CronRun) -> &CronSpec {
-        let version = &self.state.applications()[&run.application].versions[&run.version];
+        let application = &self.state.applications()[&run.application];
+        let version = &application.versions[&run.version];
         let instance_type = version.instance_type(&run.cron.instance_type).unwrap();
         let mut crons = instance_type.crons.iter();
-        crons.find(|spec| spec.name == run.cron.name).unwrap()
+        let added = application.added_crons.get(&run.cron);
+        added
+            .or_else(|| crons.find(|spec| spec.name == run.cron.name))
+            .unwrap()
     }
 
     /// The leader commits what it decided and is cut off before it hears of it.

@@ -11,14 +11,14 @@ use common::time::{Span, Timestamp};
 use common::workspace::WorkspaceLimits;
 use pacemaker_core::command::{
     ChangeSettings, Command, CreateToken, DeleteApplication, InvitePerson, LimitWorkspace, LogIn,
-    RejectionCode, RemovePerson, RevokeToken, Scale, SetRole,
+    RejectionCode, RemovePerson, RevokeToken, Scale, SetRole, SetSecondFactor,
 };
 use pacemaker_core::people::{Claims, Grantee, Proof};
 
 use crate::generators::{instance_type, version_spec};
 use crate::world::World;
-use pacemaker_core::records::people::{Author, Grant, Scope};
-use pacemaker_core::records::settings::Value;
+use pacemaker_core::records::people::{Author, Grant, Scope, SecondFactor};
+use pacemaker_core::records::settings::{Sealed, Value};
 
 fn token(name: &str, role: UserRole, scope: Scope) -> Command {
     Command::CreateToken(CreateToken {
@@ -136,6 +136,7 @@ fn log_in(person: &str, secret: &str, proof: Proof, password: Option<&str>) -> C
         expires: Timestamp(u64::MAX),
         address: None,
         proof,
+        code: None,
         password: password.map(|hash| Secret::new(hash.to_owned())),
     })
 }
@@ -205,6 +206,66 @@ fn person_who_leaves_takes_all_logins_and_tokens_along() {
         let hash = Digest::of(secret.as_bytes());
         assert_eq!(world.state.holder(hash.as_str()), None, "{secret}");
     }
+}
+
+fn code(key: &str, step: u64) -> SecondFactor {
+    let key = Sealed(key.to_owned());
+    SecondFactor { key, step }
+}
+
+/// A cluster in which `ada` has set up a second factor with the code of step 10, in the session `one`.
+fn with_second_factor() -> World {
+    let mut world = World::new(1, 1);
+    world.apply(&invite("ada", None)).unwrap();
+    let first = log_in("ada", "one", invited("ada"), Some("hash"));
+    world.apply(&first).unwrap();
+    let second = log_in("ada", "two", password("hash"), None);
+    world.apply(&second).unwrap();
+    world.apply(&invite("ada", None)).unwrap();
+    let holder = world.state.holder(Digest::of(b"one").as_str()).unwrap();
+    let set = Command::SetSecondFactor(SetSecondFactor {
+        person: "ada".parse().unwrap(),
+        password: Secret::new("hash".to_owned()),
+        factor: Some(code("key", 10)),
+        session: holder.token.unwrap(),
+    });
+    world.apply(&set).unwrap();
+    world
+}
+
+#[test]
+fn each_code_of_a_second_factor_works_once() {
+    let mut world = with_second_factor();
+
+    for (secret, code, is_accepted) in [
+        ("none", None, false),
+        ("of the setup", Some(code("key", 10)), false),
+        ("of an earlier key", Some(code("old", 11)), false),
+        ("next", Some(code("key", 12)), true),
+        ("again", Some(code("key", 12)), false),
+        ("earlier", Some(code("key", 11)), false),
+    ] {
+        let Command::LogIn(plain) = log_in("ada", secret, password("hash"), None) else {
+            panic!("it logs in");
+        };
+        let outcome = world.apply(&Command::LogIn(LogIn { code, ..plain }));
+        assert_eq!(outcome.is_ok(), is_accepted, "{secret}");
+    }
+}
+
+#[test]
+fn second_factor_ends_earlier_access_and_only_a_new_invitation_removes_it() {
+    let mut world = with_second_factor();
+    let accept = log_in("ada", "three", invited("ada"), Some("new hash"));
+
+    let counts = |secret: &[u8]| world.state.holder(Digest::of(secret).as_str()).is_some();
+    assert!(counts(b"one") && !counts(b"two"));
+    assert!(world.apply(&accept).is_err());
+
+    world.apply(&invite("ada", None)).unwrap();
+    world.apply(&accept).unwrap();
+    let without_code = log_in("ada", "four", password("new hash"), None);
+    world.apply(&without_code).unwrap();
 }
 
 #[test]

@@ -1,0 +1,118 @@
+//! Checks a cron that is added by command, with the rules and defaults of a manifest.
+
+use crate::api::crons::NewCron;
+use crate::application::{CronMethod, CronSpec, MissedPolicy, Overlap};
+use crate::cron::{Schedule, Zone};
+use crate::id::CronName;
+use crate::launch::shell::meant_for_a_shell;
+
+use super::cross::shell_words_in_words;
+use super::format::default;
+use super::quantity;
+use super::rule::{self, Rule};
+
+/// A value of a new cron is not allowed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the {what} is not valid: {reason}")]
+pub struct NewCronError {
+    what: &'static str,
+    reason: String,
+}
+
+impl NewCron {
+    /// The cron with its defaults filled in.
+    ///
+    /// # Errors
+    /// The first value that is not allowed.
+    pub fn spec(&self) -> Result<CronSpec, NewCronError> {
+        let uri = match (&self.uri, &self.command) {
+            (Some(uri), None) => read("path", &rule::URI, uri, |uri| Some(uri.to_owned()))?,
+            (None, Some(command)) => check_command(command).map(|()| String::new())?,
+            (Some(_), Some(_)) | (None, None) => {
+                return Err(NewCronError {
+                    what: "cron",
+                    reason: "give either a `uri` or a `command`".to_owned(),
+                });
+            }
+        };
+        let zone = self.timezone.as_deref().unwrap_or("UTC");
+        Ok(CronSpec {
+            name: read("name", &rule::CRON_NAME, &self.name, |text| {
+                CronName::parse(text).ok()
+            })?,
+            runspec: read("schedule", &rule::RUNSPEC, &self.runspec, |text| {
+                Schedule::parse(text).ok()
+            })?,
+            uri,
+            command: self.command.clone(),
+            username: None,
+            password: None,
+            method: CronMethod::Get,
+            timezone: read("time zone", &rule::TIMEZONE, zone, |text| {
+                Zone::parse(text).ok()
+            })?,
+            timeout: match &self.timeout {
+                Some(text) => read("timeout", &rule::UP_TO_A_DAY, text, quantity::span)?,
+                None => default::CRON_TIMEOUT,
+            },
+            overlap: Overlap::Forbid,
+            missed: MissedPolicy::Skip,
+            retries: default::CRON_RETRIES,
+        })
+    }
+}
+
+/// Also refuses the syntax of a shell. A manifest only gets a notice for that, but a request has no notices.
+fn check_command(command: &str) -> Result<(), NewCronError> {
+    read("command", &rule::CRON_COMMAND, command, |_| Some(()))?;
+    match meant_for_a_shell(command).first() {
+        None => Ok(()),
+        Some(found) => Err(NewCronError {
+            what: "command",
+            reason: shell_words_in_words(found, false),
+        }),
+    }
+}
+
+fn read<T>(
+    what: &'static str,
+    rule: &Rule,
+    text: &str,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Result<T, NewCronError> {
+    let value = (rule.check)(text).and_then(|()| parse(text).ok_or_else(String::new));
+    value.map_err(|mut reason| {
+        if reason.is_empty() {
+            reason = format!("expected {}", rule.expected);
+        }
+        NewCronError { what, reason }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn added_cron_is_checked_like_one_of_a_manifest() {
+        let good = NewCron {
+            name: "clean".to_owned(),
+            runspec: "@daily".to_owned(),
+            command: Some("sh -c 'a && b'".to_owned()),
+            ..NewCron::default()
+        };
+        let refusal = |change: fn(&mut NewCron)| {
+            let mut cron = good.clone();
+            change(&mut cron);
+            cron.spec().unwrap_err().to_string()
+        };
+
+        assert_eq!(good.spec().unwrap().timeout, default::CRON_TIMEOUT);
+        assert!(refusal(|cron| cron.runspec = "@dayly".into()).contains("`@daily`"));
+        assert!(refusal(|cron| cron.timezone = Some("Mars".into())).contains("time zone"));
+        assert!(refusal(|cron| cron.timeout = Some("2d".into())).contains("24h"));
+        assert!(refusal(|cron| cron.command = Some("a && b".into())).contains("shell"));
+        assert!(refusal(|cron| cron.uri = Some("/clean".into())).contains("either"));
+        assert!(refusal(|cron| cron.name.clear()).contains("name"));
+    }
+}

@@ -1,0 +1,33 @@
+//! Lists the files of the manual for `src/pages/manual.rs`, so that a new page is served without being registered.
+
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
+
+fn main() -> io::Result<()> {
+    let variable = |name| {
+        env::var_os(name)
+            .map(PathBuf::from)
+            .ok_or(io::ErrorKind::NotFound)
+    };
+    let root = variable("CARGO_MANIFEST_DIR")?.join("../..");
+    let mut paths = vec![PathBuf::from("README.md")];
+    for (directory, extension) in [("docs", "md"), ("docs/images", "png")] {
+        for entry in fs::read_dir(root.join(directory))? {
+            let path = Path::new(directory).join(entry?.file_name());
+            if path.extension().is_some_and(|found| found == extension) {
+                paths.push(path);
+            }
+        }
+    }
+    paths.sort();
+    let entry = |path: &PathBuf| {
+        let file = format!("concat!(env!(\"CARGO_MANIFEST_DIR\"), \"/../../\", {path:?})");
+        format!("({path:?}, include_bytes!({file})),")
+    };
+    let entries: String = paths.iter().map(entry).collect();
+    println!("cargo::rerun-if-changed=../../docs");
+    fs::write(
+        variable("OUT_DIR")?.join("manual.rs"),
+        format!("&[{entries}]"),
+    )
+}

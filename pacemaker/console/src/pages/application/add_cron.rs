@@ -1,0 +1,123 @@
+//! Adding a cron that is not in the manifest, and removing it.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Query;
+use axum::routing::get;
+use common::api::CronRequest;
+use common::api::crons::{ADD, NewCron, REMOVE};
+use common::cron::{Schedule, Zone};
+use common::id::{ApplicationId, InstanceTypeName};
+use maud::{Markup, html};
+use pacemaker_client::tls::wall_clock;
+use serde::Deserialize;
+
+use super::ApplicationPage;
+use crate::api_calls::{PageResult, Visitor};
+use crate::labels::{capitalized, current, filled};
+use crate::page::{FormResponse, NOTHING, form, go};
+use crate::{Console, schedule};
+
+/// The schedules that the form suggests.
+const EXAMPLES: [&str; 5] = [
+    "*/10 * * * *",
+    "0 * * * *",
+    "30 3 * * *",
+    "0 9 * * MON-FRI",
+    "0 0 1 * *",
+];
+
+pub(super) fn routes() -> Router<Arc<Console>> {
+    Router::new()
+        .route("/apps/{application}/crons/add", form(add))
+        .route("/apps/{application}/crons/remove", form(remove))
+        .route("/schedule", get(preview))
+}
+
+/// The form; empty if the visitor cannot add a cron.
+pub(super) fn section(shown: &ApplicationPage) -> Markup {
+    let Some(version) = current(&shown.view).filter(|_| shown.may_change()) else {
+        return NOTHING;
+    };
+    html! {
+        h2 { "Add a cron" }
+        form .fields .across method="post" action=(shown.path("/crons/add")) {
+            label { "Name" input name="name" placeholder="clean" autocomplete="off" autocapitalize="none" required; }
+            label { "Command, or path to request" input name="task" placeholder="./manage.py clearsessions" autocomplete="off" autocapitalize="none" spellcheck="false" required; }
+            label { "Kind" select name="kind" {
+                option value="command" { "Run the command in a new instance" }
+                option value="uri" { "Request the path from a running instance" }
+            } }
+            label { "Schedule"
+                input name="runspec" list="schedules" placeholder="30 3 * * *" autocomplete="off" spellcheck="false" required;
+                output .hint data-preview="/schedule" { "Minute, hour, day of month, month, day of week." }
+            }
+            label { "Time zone" input name="timezone" placeholder="UTC" autocapitalize="none" spellcheck="false"; }
+            label { "Timeout" input name="timeout" placeholder="5m" autocomplete="off" autocapitalize="none"; }
+            @if version.instance_types.len() > 1 {
+                label { "Instance type" select name="instance_type" {
+                    @for one in &version.instance_types { option selected[one.name.as_str() == "web"] { (one.name) } }
+                } }
+            }
+            datalist #schedules { @for example in EXAMPLES { option value=(example) { (schedule::in_words(example).unwrap_or_default()) } } }
+            div .actions { button .main { "Add" } span .hint { "Deployments and rollbacks keep it." } }
+        }
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct CronForm {
+    name: String,
+    task: String,
+    kind: String,
+    runspec: String,
+    timezone: String,
+    timeout: String,
+    instance_type: Option<InstanceTypeName>,
+}
+
+/// Describes the schedule that is being typed, as plain text.
+async fn preview(visitor: Visitor, Query(form): Query<CronForm>) -> PageResult<String> {
+    visitor.rights().await?;
+    let zone = Zone::parse(filled(&form.timezone).unwrap_or("UTC"));
+    Ok(match (Schedule::parse(&form.runspec), zone) {
+        (Err(error), _) => capitalized(&format!("{error}.").replace('`', "")),
+        (_, Err(_)) => "The time zone is not known. Use a name such as Europe/Berlin.".to_owned(),
+        (Ok(parsed), Ok(zone)) => {
+            let next = parsed.next_after(wall_clock(), &zone);
+            let next = next.map(|next| format!("Next run: {}", zone.in_words(next)));
+            let parts: Vec<String> = schedule::in_words(&form.runspec)
+                .into_iter()
+                .chain(next)
+                .collect();
+            parts.join(". ")
+        }
+    })
+}
+
+async fn add(visitor: Visitor, id: ApplicationId, form: CronForm) -> PageResult<FormResponse> {
+    let text = |text: &str| filled(text).map(str::to_owned);
+    let is_request = form.kind == "uri";
+    let cron = NewCron {
+        name: form.name.trim().to_owned(),
+        runspec: form.runspec,
+        uri: text(&form.task).filter(|_| is_request),
+        command: text(&form.task).filter(|_| !is_request),
+        instance_type: form.instance_type,
+        timezone: text(&form.timezone),
+        timeout: text(&form.timeout),
+    };
+    visitor.change(&ADD, id, &cron).await?;
+    go(format!("/apps/{id}/crons"))
+}
+
+async fn remove(
+    visitor: Visitor,
+    id: ApplicationId,
+    cron: CronRequest,
+) -> PageResult<FormResponse> {
+    visitor.change(&REMOVE, id, &cron).await?;
+    go(format!("/apps/{id}/crons"))
+}

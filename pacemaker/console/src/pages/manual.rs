@@ -1,0 +1,145 @@
+//! The manual. It is part of the binary, so it describes the version that is running, and needs no other site.
+//!
+//! Its files have the same paths as in the repository, so their links work unchanged. Reading it needs no sign-in.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Path;
+use axum::response::Redirect;
+use axum::routing::get;
+use common::api::NoQuery;
+use http::header::CONTENT_TYPE;
+use maud::{PreEscaped, html};
+use pulldown_cmark::{Alignment, Event, Options, Parser, Tag, TagEnd};
+
+use crate::Console;
+use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::page::{Page, Section, page};
+
+/// The path and contents of each file, from `build.rs`.
+static FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/manual.rs"));
+
+/// The list of all pages.
+const CONTENTS: &str = "/manual/README.md#the-manual";
+
+pub(super) fn routes() -> Router<Arc<Console>> {
+    let image = async |Path(name): Path<String>| {
+        let bytes = file(&format!("docs/images/{name}"));
+        bytes.map(|bytes| ([(CONTENT_TYPE, "image/png")], bytes))
+    };
+    Router::new()
+        .route("/manual", get(async || Redirect::to(CONTENTS)))
+        .route("/manual/docs/images/{name}", get(image))
+        .route("/manual/{*path}", page(show))
+}
+
+fn file(path: &str) -> PageResult<&'static [u8]> {
+    let found = FILES.iter().find(|(known, _)| *known == path);
+    let bytes = found.map(|(_, bytes)| *bytes);
+    bytes.ok_or_else(Refusal::no_such_page)
+}
+
+async fn show(_: Visitor, path: String, _: NoQuery) -> PageResult<Page> {
+    let text = String::from_utf8_lossy(file(&path)?);
+    let title = text.lines().next().unwrap_or_default();
+    let page = Page::new(Section::Manual, title.trim_start_matches("# "));
+    Ok(page.still(html! {
+        article .manual {
+            p { a href=(CONTENTS) { "All pages of the manual" } }
+            // Unlike the text of users, this is our own, and may contain HTML.
+            (PreEscaped(render(&text)))
+        }
+    }))
+}
+
+/// Converts Markdown to HTML, with the anchors that forges give to headings.
+fn render(text: &str) -> String {
+    let events: Vec<Event<'_>> = Parser::new_ext(text, Options::ENABLE_TABLES).collect();
+    let adapted = events.iter().enumerate().map(|(index, event)| {
+        let mut event = event.clone();
+        match &mut event {
+            Event::Start(Tag::Heading { id, .. }) => *id = Some(anchor(&events[index..]).into()),
+            // An alignment would be an inline style, which the console's policy forbids.
+            Event::Start(Tag::Table(columns)) => columns.fill(Alignment::None),
+            _ => {}
+        }
+        event
+    });
+    let mut html = String::new();
+    pulldown_cmark::html::push_html(&mut html, adapted);
+    // Wide tables and code scroll, also with the keyboard.
+    html.replace("<table>", "<table tabindex=\"0\">")
+        .replace("<pre>", "<pre tabindex=\"0\">")
+}
+
+/// The anchor of the heading that these events begin with.
+fn anchor(events: &[Event<'_>]) -> String {
+    let mut words = String::new();
+    for event in events {
+        match event {
+            Event::Text(text) | Event::Code(text) => words.push_str(&text.to_lowercase()),
+            Event::End(TagEnd::Heading(_)) => break,
+            _ => {}
+        }
+    }
+    words.retain(|found| found.is_alphanumeric() || matches!(found, ' ' | '-' | '_'));
+    words.replace(' ', "-")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::pages::application::{TABS, manual_of};
+
+    /// Checks a link from a page in `directory`, which is empty or ends with a slash.
+    fn check(directory: &str, link: &str) {
+        let link = format!("{directory}{link}").replace("docs/../", "");
+        let (path, anchor) = link.split_once('#').unwrap_or((&link, ""));
+        let bytes = file(path).unwrap_or_else(|_| panic!("{link} is not served"));
+        let html = || render(&String::from_utf8_lossy(bytes));
+        let is_found = anchor.is_empty() || html().contains(&format!("id=\"{anchor}\""));
+        assert!(is_found, "{link} has no such section");
+    }
+
+    #[test]
+    fn links_from_the_console_lead_to_sections_of_the_manual() {
+        use Section::{Applications, Changes, Machines, Manual, Outside, People, Storage};
+        let sections = [
+            Applications,
+            Machines,
+            Storage,
+            People,
+            Changes,
+            Manual,
+            Outside,
+        ];
+        let of_tabs = TABS.map(|(tab, _)| manual_of(tab));
+
+        for link in sections.map(Section::manual).into_iter().chain(of_tabs) {
+            check("docs/", link);
+        }
+        check("docs/", crate::pages::account::MANUAL);
+        check("", CONTENTS.trim_start_matches("/manual/"));
+    }
+
+    #[test]
+    fn links_within_the_manual_lead_to_its_sections() {
+        for (path, bytes) in FILES.iter().filter(|(path, _)| path.ends_with(".md")) {
+            let directory = path.trim_end_matches(|found| found != '/');
+            for event in Parser::new_ext(&String::from_utf8_lossy(bytes), Options::ENABLE_TABLES) {
+                match event {
+                    Event::Start(Tag::Link { dest_url, .. }) if dest_url.starts_with('#') => {
+                        check(path, &dest_url);
+                    }
+                    Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. })
+                        if !dest_url.contains("://") =>
+                    {
+                        check(directory, &dest_url);
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! Setting up and turning off the visitor's second factor.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+use axum::Router;
+use common::api::NoQuery;
+use common::api::account::{
+    AccountView, Authenticator, CODE_REFUSED, PASSWORD_REFUSED, SET_SECOND_FACTOR,
+    SecondFactorRequest,
+};
+use common::secret::Secret;
+use data_encoding::BASE32_NOPAD;
+use maud::{Markup, html};
+use qrcode::{Color, QrCode};
+use serde::Deserialize;
+
+use super::account::MANUAL;
+use super::entry::{code_input, no_randomness};
+use crate::Console;
+use crate::api_calls::{PageResult, Visitor};
+use crate::labels::{Tone, state};
+use crate::page::{FormResponse, NOTHING, Page, Section, field_error, form, go, page};
+
+/// The length of a key that RFC 4226 recommends.
+const KEY_BYTES: usize = 20;
+/// The white border that scanners need around a QR code, in modules.
+const QR_BORDER: usize = 4;
+
+pub(super) fn routes() -> Router<Arc<Console>> {
+    Router::new()
+        .route("/account/second-factor", page(show).merge(form(turn_on)))
+        .route("/account/second-factor/remove", form(turn_off))
+}
+
+/// The section of "My account".
+pub(super) fn section(account: &AccountView) -> Markup {
+    html! {
+        h2 { "Two-factor authentication" }
+        @if account.has_second_factor {
+            p { (state(Tone::Good, "On")) br; "Signing in with your password also needs a code from your authenticator app." }
+            details {
+                summary { "Turn off" }
+                form .fields .below method="post" action="/account/second-factor/remove" {
+                    (password_field())
+                    button .danger { "Turn off two-factor authentication" }
+                }
+            }
+        } @else {
+            p { (state(Tone::Off, "Off")) br; "Anyone who learns your password can sign in as you." }
+            a .button href="/account/second-factor" { "Set up two-factor authentication" }
+        }
+    }
+}
+
+fn password_field() -> Markup {
+    html! { label { "Your password" input type="password" name="password" autocomplete="current-password" required; } }
+}
+
+async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
+    let mut key = [0; KEY_BYTES];
+    getrandom::fill(&mut key).map_err(|error| no_randomness(&error))?;
+    setup(&visitor, &BASE32_NOPAD.encode(&key), NOTHING).await
+}
+
+/// The form for a key. The cluster stores the key only once a code has confirmed it.
+async fn setup(visitor: &Visitor, key: &str, error: Markup) -> PageResult<Page> {
+    let url = key_url(&visitor.origin(), visitor.rights().await?.name(), key);
+    let page = Page::new(Section::Outside, "Two-factor authentication");
+    Ok(page.explained_in(MANUAL).still(html! {
+        h1 { "Set up two-factor authentication" }
+        p { "Scan this with an authenticator app, or " a href=(url) { "open the app on this device" } "." }
+        (qr_code(&url))
+        p { "Or enter the key: " code data-copy { (key) } }
+        form .fields method="post" action="/account/second-factor" {
+            input type="hidden" name="key" value=(key);
+            (error)
+            label { "Code from the app" (code_input()) }
+            (password_field())
+            div .actions { button .main { "Turn on" } a .button href="/account" { "Cancel" } }
+            p .hint { "This ends all your other sessions. If you lose the device, ask an administrator for a new link." }
+        }
+    }))
+}
+
+/// The URL that gives a key to an app, which lists it under the console's hostname and the user's name.
+fn key_url(origin: &str, user: &str, key: &str) -> String {
+    let mut host = origin.split(':').nth(1).unwrap_or_default().to_owned();
+    host.retain(|found| found.is_ascii_alphanumeric() || matches!(found, '.' | '-'));
+    let issuer = if host.is_empty() { "Paasmaker" } else { &host };
+    // Some apps would read this as a space.
+    let user = user.replace('+', "%2B");
+    format!("otpauth://totp/{issuer}:{user}?secret={key}&issuer={issuer}")
+}
+
+/// Empty if the text is too long for a QR code. The page has the key as text too.
+fn qr_code(text: &str) -> Markup {
+    let Ok(code) = QrCode::new(text) else {
+        return NOTHING;
+    };
+    let width = code.width();
+    let mut path = String::new();
+    for (index, color) in code.into_colors().into_iter().enumerate() {
+        if color == Color::Dark {
+            let (x, y) = (index % width + QR_BORDER, index / width + QR_BORDER);
+            write!(path, "M{x} {y}h1v1h-1z").unwrap_or_default();
+        }
+    }
+    let size = width + 2 * QR_BORDER;
+    html! { svg .qr viewBox={ "0 0 " (size) " " (size) } role="img" aria-label="QR code with the key" { path d=(path) {} } }
+}
+
+#[derive(Deserialize)]
+struct SetupForm {
+    key: String,
+    code: Secret,
+    password: Secret,
+}
+
+async fn turn_on(visitor: Visitor, (): (), form: SetupForm) -> PageResult<FormResponse> {
+    let request = SecondFactorRequest {
+        password: form.password,
+        authenticator: Some(Authenticator {
+            key: Secret::new(form.key.clone()),
+            code: form.code,
+        }),
+    };
+    let Err(refusal) = visitor.change(&SET_SECOND_FACTOR, (), &request).await else {
+        return go("/account");
+    };
+    let field = match refusal.0.code.as_str() {
+        CODE_REFUSED => "code",
+        PASSWORD_REFUSED => "password",
+        _ => return Err(refusal),
+    };
+    // The app already has this key, so the form keeps it.
+    let page = setup(&visitor, &form.key, field_error(field, refusal.0.words())).await?;
+    Ok(FormResponse::Invalid(Box::new(page)))
+}
+
+#[derive(Deserialize)]
+struct PasswordForm {
+    password: Secret,
+}
+
+async fn turn_off(visitor: Visitor, (): (), form: PasswordForm) -> PageResult<FormResponse> {
+    let request = SecondFactorRequest {
+        password: form.password,
+        authenticator: None,
+    };
+    visitor.change(&SET_SECOND_FACTOR, (), &request).await?;
+    go("/account")
+}

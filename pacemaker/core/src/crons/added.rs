@@ -1,0 +1,165 @@
+//! Crons that users add by command. They belong to the application, so deployments and rollbacks keep them.
+
+use common::application::{CronKey, CronSpec, InstanceTypeSpec};
+use common::id::{ApplicationId, InstanceTypeName};
+use serde::{Deserialize, Serialize};
+
+use super::calls::cron_spec;
+use crate::limits::ADDED_CRONS_MAX;
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::applications::{Application, Version};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::state::State;
+use crate::transition::Transition;
+
+const ADDED_CRONS: Feature = Feature::third("crons outside the manifest");
+
+/// Adds a cron to those of the manifest.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddCron {
+    /// The application.
+    pub application: ApplicationId,
+    /// The instance type. None for `web`, or else the first one that can run the cron.
+    pub instance_type: Option<InstanceTypeName>,
+    /// The cron, which the proposer has checked.
+    pub spec: Box<CronSpec>,
+}
+
+impl LogCommand for AddCron {
+    fn needs(&self) -> Option<Feature> {
+        Some(ADDED_CRONS)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        let text = format!("added the cron `{}`", self.spec.name);
+        Some(AuditNote::application(self.application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let application = change.state.find_application(self.application)?;
+        application.check_own()?;
+        let version = current(application)?;
+        let key = CronKey {
+            instance_type: self.choose_type(version)?,
+            name: self.spec.name.clone(),
+        };
+        if cron_spec(application, version, &key).is_some() {
+            let why = format!("the cron `{key}` already exists: choose another name");
+            return Err(reject(RejectionCode::Invalid, why));
+        }
+        if application.added_crons.len() >= ADDED_CRONS_MAX {
+            return Err(reject(
+                RejectionCode::LimitExceeded,
+                format!("at most {ADDED_CRONS_MAX} crons can be added: move some to the manifest"),
+            ));
+        }
+        let count = application.crons.len().saturating_add(1);
+        change.state.check_crons(Some(application), count)?;
+        if let Some(application) = change.application(self.application) {
+            let spec = (*self.spec).clone();
+            application.added_crons.insert(key.clone(), spec);
+        }
+        change.redefine_cron(self.application, &key);
+        Ok(Outcome::Done)
+    }
+}
+
+impl AddCron {
+    fn choose_type(&self, version: &Version) -> Result<InstanceTypeName, Rejection> {
+        let can_run = |spec: &&InstanceTypeSpec| self.spec.command.is_some() || !spec.standalone;
+        let types = version.spec.instance_types.iter().filter(can_run);
+        let names: Vec<&InstanceTypeName> = types.map(|spec| &spec.name).collect();
+        let named = |wanted: &str| names.iter().find(|name| name.as_str() == wanted);
+        let chosen = match &self.instance_type {
+            Some(wanted) => named(wanted.as_str()),
+            None => named("web").or_else(|| names.first()),
+        };
+        chosen.map(|name| (*name).clone()).ok_or_else(|| {
+            let names: Vec<&str> = names.iter().map(|name| name.as_str()).collect();
+            let why = if names.is_empty() {
+                "no instance type receives requests: use a command".to_owned()
+            } else {
+                let names = names.join("`, `");
+                format!("only these instance types can run the cron: `{names}`")
+            };
+            reject(RejectionCode::InstanceTypeNotFound, why)
+        })
+    }
+}
+
+/// Removes a cron that was added. A run that is in progress may finish.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveCron {
+    /// The application.
+    pub application: ApplicationId,
+    /// `TYPE/NAME`, or the name alone if only one added cron has it.
+    pub cron: String,
+}
+
+impl LogCommand for RemoveCron {
+    fn needs(&self) -> Option<Feature> {
+        Some(ADDED_CRONS)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        let text = format!("removed the cron `{}`", self.cron);
+        Some(AuditNote::application(self.application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let application = change.state.find_application(self.application)?;
+        let key = self.find(application)?;
+        current(application)?;
+        if let Some(application) = change.application(self.application) {
+            application.added_crons.remove(&key);
+        }
+        change.leave_cron(self.application, &key, "the cron was removed");
+        change.redefine_cron(self.application, &key);
+        Ok(Outcome::Done)
+    }
+}
+
+impl RemoveCron {
+    fn find(&self, application: &Application) -> Result<CronKey, Rejection> {
+        let added = &application.added_crons;
+        if let Some(key) = self.cron.parse().ok().filter(|key| added.contains_key(key)) {
+            return Ok(key);
+        }
+        let mut named = added.keys().filter(|key| key.name.as_str() == self.cron);
+        match (named.next(), named.next()) {
+            (Some(key), None) => Ok(key.clone()),
+            (Some(one), Some(other)) => Err(reject(
+                RejectionCode::Invalid,
+                format!("several instance types have this cron: use `{one}` or `{other}`"),
+            )),
+            (None, _) => Err(reject(
+                RejectionCode::CronNotFound,
+                format!(
+                    "no cron `{}` was added to `{}`. To remove a cron of the manifest, delete it there and deploy",
+                    self.cron, application.name
+                ),
+            )),
+        }
+    }
+}
+
+fn current(application: &Application) -> Result<&Version, Rejection> {
+    application.current_version().ok_or_else(|| {
+        let name = &application.name;
+        let why = format!("`{name}` has no current version: deploy or promote one first");
+        reject(RejectionCode::VersionState, why)
+    })
+}
+
+impl Transition<'_> {
+    /// Starts a cron afresh after its definition has changed, because an earlier cron may have left a record.
+    fn redefine_cron(&mut self, id: ApplicationId, key: &CronKey) {
+        let now = self.now();
+        self.adopt_crons(id);
+        if let Some(record) = self.cron(id, key) {
+            record.suspended = false;
+            record.failures = 0;
+            record.begin(now);
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! The account of the user who is logged in, and its sessions.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use common::api::account::{AccountSession, AccountView, END_OTHER_SESSIONS, END_SESSION, VIEW};
+use common::id::TokenId;
+use common::person::PersonName;
+use futures_util::future::try_join_all;
+use http::StatusCode;
+use pacemaker_client::tls::wall_clock;
+use pacemaker_core::command::{Command, LogOut};
+
+use crate::http::Api;
+use crate::http::authentication::Caller;
+use crate::http::endpoint::{Call, Route, typed};
+use crate::http::error::{ApiResult, Failure};
+
+pub(crate) fn endpoints() -> Vec<Route> {
+    vec![
+        typed(&VIEW, view),
+        typed(&END_SESSION, end_session),
+        typed(&END_OTHER_SESSIONS, end_other_sessions),
+    ]
+}
+
+/// The user and the session of a request. Tokens for programs have no access to the account of their creator.
+pub(super) fn session_of(caller: &Caller) -> ApiResult<(&PersonName, TokenId)> {
+    let holder = caller.user().map(|user| &user.holder);
+    let login = holder.filter(|holder| holder.is_login);
+    let session = login.and_then(|holder| holder.person.as_ref().zip(holder.token));
+    session.ok_or_else(|| {
+        Failure::new(
+            StatusCode::CONFLICT,
+            "no_session",
+            "This token is not a login.",
+            "Only users have an account: log in as a user.",
+        )
+    })
+}
+
+fn account(api: &Api, caller: &Caller) -> ApiResult<AccountView> {
+    let (name, current) = session_of(caller)?;
+    let now = wall_clock();
+    Ok(api.replica.read(|state| {
+        let person = state.people().persons.get(name);
+        let all = state.people().sessions.values();
+        let mut sessions: Vec<AccountSession> = all
+            .filter(|session| session.person == *name && now < session.expires)
+            .map(|session| AccountSession {
+                id: session.id,
+                is_current: session.id == current,
+                address: session.address,
+                created: session.created,
+                last_used: session.last_used,
+                expires: session.expires,
+            })
+            .collect();
+        sessions.sort_by_key(|session| Reverse(session.id));
+        AccountView {
+            has_password: person.is_some_and(|person| person.password.is_some()),
+            has_second_factor: person.is_some_and(|person| person.second_factor.is_some()),
+            sessions,
+        }
+    }))
+}
+
+async fn view(api: Arc<Api>, call: Call) -> ApiResult<AccountView> {
+    account(&api, &call.caller)
+}
+
+async fn end_session(api: Arc<Api>, call: Call<TokenId>) -> ApiResult<()> {
+    end(&api, &call.caller, |session| session.id == call.path).await
+}
+
+async fn end_other_sessions(api: Arc<Api>, call: Call) -> ApiResult<()> {
+    end(&api, &call.caller, |session| !session.is_current).await
+}
+
+/// Ends some of the caller's own sessions. It is not an error if there are none, so a request can be repeated.
+async fn end(
+    api: &Api,
+    caller: &Caller,
+    is_chosen: impl Fn(&AccountSession) -> bool,
+) -> ApiResult<()> {
+    // A session may have begun a moment ago, through another pacemaker.
+    api.proposer.barrier().await?;
+    let mut sessions = account(api, caller)?.sessions;
+    sessions.retain(is_chosen);
+    let mut proposals = Vec::new();
+    for AccountSession { id, .. } in sessions {
+        proposals.push(api.propose(Command::LogOut(LogOut { session: id })));
+    }
+    try_join_all(proposals).await.map(drop)
+}

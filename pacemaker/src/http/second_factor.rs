@@ -1,0 +1,104 @@
+//! The second factor: setting it up, removing it, and checking the code of a login.
+
+use std::sync::Arc;
+
+use common::api::NoQuery;
+use common::api::account::{
+    Authenticator, CODE_REFUSED, CODE_REQUIRED, PASSWORD_REFUSED, SET_SECOND_FACTOR,
+    SecondFactorRequest,
+};
+use common::person::PersonName;
+use common::secret::Secret;
+use http::StatusCode;
+use pacemaker_client::tls::wall_clock;
+use pacemaker_core::command::{Command, SetSecondFactor};
+use pacemaker_core::records::people::SecondFactor;
+
+use crate::http::Api;
+use crate::http::account::session_of;
+use crate::http::endpoint::{Call, Route, typed};
+use crate::http::error::{ApiResult, Failure};
+use crate::http::sessions::check_password;
+use crate::totp::TotpKey;
+
+/// The name under which keys are sealed.
+const KEY: &str = "PM_SECOND_FACTOR";
+const WRONG_CODE: &str = "The code is wrong. Enter the current one from your authenticator app, and check the clock of its device.";
+
+pub(crate) fn endpoints() -> Vec<Route> {
+    vec![typed(&SET_SECOND_FACTOR, set)]
+}
+
+async fn set(api: Arc<Api>, call: Call<(), NoQuery, SecondFactorRequest>) -> ApiResult<()> {
+    let (person, session) = session_of(&call.caller)?;
+    let request = &call.body;
+    let password = check_password(&api, person, &request.password, call.sender.0).await?;
+    let password = password.ok_or_else(|| invalid(PASSWORD_REFUSED, "The password is wrong."))?;
+    let factor = request.authenticator.as_ref();
+    let command = Command::SetSecondFactor(SetSecondFactor {
+        person: person.clone(),
+        password,
+        factor: factor.map(|one| confirm(&api, one)).transpose()?,
+        session,
+    });
+    api.propose(call.key.once(command)).await?;
+    api.logins.guesses.forgive_codes(person);
+    Ok(())
+}
+
+/// Seals a new key, if the code shows that the app has it.
+fn confirm(api: &Api, Authenticator { key, code }: &Authenticator) -> ApiResult<SecondFactor> {
+    let why = "The key must have 16 to 64 bytes, in upper-case Base32 without padding.";
+    let parsed = TotpKey::parse(key.reveal()).ok_or_else(|| invalid("invalid", why))?;
+    let step = parsed.step_of(code.reveal(), wall_clock());
+    Ok(SecondFactor {
+        step: step.ok_or_else(|| invalid(CODE_REFUSED, WRONG_CODE))?,
+        key: api.one_offs.sealer.seal(KEY, key.reveal()),
+    })
+}
+
+/// Checks the code of a user whose password was right. Returns none if the user has no second factor.
+pub(super) fn check_code(
+    api: &Api,
+    person: &PersonName,
+    code: Option<&Secret>,
+) -> ApiResult<Option<SecondFactor>> {
+    let factor = api.replica.read(|state| {
+        let known = state.people().persons.get(person)?;
+        known.second_factor.clone()
+    });
+    let Some(factor) = factor else {
+        return Ok(None);
+    };
+    let code = code.ok_or_else(|| {
+        refused(
+            CODE_REQUIRED,
+            "This user has two-factor authentication, so a code is needed too. If `pm login` does not ask for it, upgrade `pm`.",
+        )
+    })?;
+    api.logins.guesses.take_code(person)?;
+    let key = api.one_offs.sealer.open(KEY, &factor.key.0);
+    let key = key.map_err(|error| Failure::internal("decrypting a second factor", &error))?;
+    match TotpKey::parse(&key).and_then(|key| key.step_of(code.reveal(), wall_clock())) {
+        Some(step) if step > factor.step => {
+            api.logins.guesses.forgive_codes(person);
+            Ok(Some(SecondFactor { step, ..factor }))
+        }
+        Some(_) => Err(refused(
+            CODE_REFUSED,
+            "This code was already used. Wait for the next one.",
+        )),
+        None => Err(refused(CODE_REFUSED, WRONG_CODE)),
+    }
+}
+
+fn refused(code: &str, why: &str) -> Failure {
+    let status = StatusCode::UNAUTHORIZED;
+    Failure::new(status, code, "The login was refused.", why)
+}
+
+/// Not a 401, because the session is still valid.
+fn invalid(code: &str, why: &str) -> Failure {
+    let status = StatusCode::UNPROCESSABLE_ENTITY;
+    Failure::new(status, code, "Nothing was changed.", why)
+}
