@@ -54,6 +54,8 @@ pub struct AssignedLogDrain {
     pub url: Secret,
     /// The newest instance when the drain was added. Later ones are sent from their first line.
     pub newest_instance: InstanceId,
+    /// When the drain was added. Instances that existed then are sent from this time on.
+    pub added: Timestamp,
 }
 
 /// What has happened to the output for a drain.

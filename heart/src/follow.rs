@@ -257,7 +257,9 @@ fn judge(
         });
     }
     let is_known = (assignment.term, assignment.generation) == (held.term, held.generation)
-        && assignment.cluster == held.cluster;
+        && assignment.cluster == held.cluster
+        // An older `pm` stored this generation without them.
+        && assignment.log_drains.len() == held.log_drains.len();
     Ok(if is_known {
         Verdict::Known
     } else {

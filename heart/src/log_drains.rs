@@ -129,9 +129,9 @@ impl LogDrains {
     async fn update(&mut self, assignment: &Arc<Assignment>) {
         let mut all = BTreeMap::new();
         for (id, drain) in &self.running {
-            let (assignment, newest) = (Arc::clone(assignment), drain.assigned.newest_instance);
+            let (assignment, assigned) = (Arc::clone(assignment), drain.assigned.clone());
             let updated = drain.progress.change(move |progress, directories| {
-                progress.follow(&assignment, newest, directories);
+                progress.follow(&assignment, &assigned, directories);
                 progress.clone()
             });
             all.insert(*id, updated.await);

@@ -28,4 +28,4 @@ pub use segments::{
 };
 pub use stored::{StoredLog, list, write_owner};
 pub use stream::{FoundLines, json_lines};
-pub use times::{SEGMENT_BYTES, SEGMENT_SPAN, TimeWriter};
+pub use times::{SEGMENT_BYTES, SEGMENT_SPAN, TimeWriter, offset_since};

@@ -8,12 +8,13 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
+use std::path::Path;
 use std::time::SystemTime;
 
 use common::api::logs::LogTimes;
 use common::time::{Span, Timestamp};
 
-use crate::segments::Segment;
+use crate::segments::{Segment, again_after_rotation, length, segments};
 
 /// The length at which a segment ends. Limits remove whole segments, so they are this exact.
 pub const SEGMENT_BYTES: u64 = 4 << 20;
@@ -177,6 +178,16 @@ pub(crate) fn times_in(segments: &[Segment], range: Range<u64>) -> io::Result<Lo
         times.extend(marks.range(begun.saturating_sub(1)..end.max(begun))?);
     }
     Ok(LogTimes(times))
+}
+
+/// The offset of a log's first output that was written at `time` or later; its end if all is older.
+///
+/// # Errors
+/// If a segment is unreadable.
+pub fn offset_since(log_directory: &Path, time: Timestamp) -> io::Result<u64> {
+    let end = length(log_directory)?;
+    let start = again_after_rotation(|| offset_at(&segments(log_directory)?, time))?;
+    Ok(start.unwrap_or(end))
 }
 
 /// The offset of the first output that was written at `time` or later; none if all is older.

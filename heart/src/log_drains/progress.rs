@@ -101,12 +101,12 @@ impl Progress {
         }
     }
 
-    /// Adds the application's new instances, and measures what is waiting. The instances up to `newest` are older than
-    /// the drain, which does not get their earlier output.
+    /// Adds the application's new instances, and measures what is waiting. A drain does not get the output from
+    /// before it was added.
     pub(super) fn follow(
         &mut self,
         assignment: &Assignment,
-        newest: InstanceId,
+        drain: &AssignedLogDrain,
         directories: &Directories,
     ) {
         for cursor in self.cursors.values_mut() {
@@ -116,9 +116,10 @@ impl Progress {
         for instance in instances.filter(|one| one.subject.application_id == self.application) {
             let cursor = self.cursors.entry(instance.id).or_insert_with(|| {
                 let mut cursor = Cursor::new(instance, assignment.node);
-                if instance.id <= newest {
+                if instance.id <= drain.newest_instance {
                     let live = directories.instance(instance.id).log();
-                    let start = log::length(&live).and_then(|end| log::line_start(&live, end));
+                    let start = logs::offset_since(&live, drain.added);
+                    let start = start.and_then(|start| log::line_start(&live, start));
                     // The sender reports a log that cannot be read.
                     cursor.offset = start.unwrap_or_default();
                 }
@@ -140,12 +141,19 @@ impl Progress {
         let mut instances: Vec<InstanceId> = self.cursors.keys().copied().collect();
         instances.sort_by_key(|instance| *instance <= self.last_read);
         let (mut batch, mut bytes, mut room) = (Vec::new(), 0, BATCH_LINES);
+        let mut unreadable = None;
         for instance in instances {
             if bytes >= BATCH_BYTES || room == 0 {
                 break;
             }
-            let Some(mut excerpt) = self.next_excerpt(instance, directories)? else {
-                continue;
+            let mut excerpt = match self.next_excerpt(instance, directories) {
+                Ok(Some(excerpt)) => excerpt,
+                Ok(None) => continue,
+                // An unreadable log must not hold back the others.
+                Err(error) => {
+                    unreadable = Some(error);
+                    continue;
+                }
             };
             if let Some(first_left_out) = excerpt.lines.get(room) {
                 excerpt.next_offset = first_left_out.offset;
@@ -160,7 +168,13 @@ impl Progress {
             self.last_read = instance;
             batch.push(excerpt);
         }
-        Ok(batch)
+        if self.cursors.is_empty() {
+            // This node will never send again, so its failures must not count any longer.
+            self.status.failures = 0;
+        }
+        unreadable
+            .filter(|_| batch.is_empty())
+            .map_or(Ok(batch), Err)
     }
 
     /// Reads an instance's next lines. Forgets an instance that is gone and has none.

@@ -87,7 +87,7 @@ impl Receiver {
 /// Runs until it is aborted.
 pub(super) async fn run(drain: AssignedLogDrain, progress: SharedProgress) {
     let mut receiver = None;
-    let mut backoff = RETRY_BACKOFF;
+    let (mut backoff, mut logged) = (RETRY_BACKOFF, String::new());
     loop {
         let began = Instant::now();
         let (batch, outcome) = match progress.change(Progress::next_batch).await {
@@ -104,15 +104,18 @@ pub(super) async fn run(drain: AssignedLogDrain, progress: SharedProgress) {
             Err(error) => (Vec::new(), Err(SendError::Read(error))),
         };
         match &outcome {
-            Err(error) if backoff.is_fresh() => {
+            Err(error) => {
                 let error = error_chain(error);
-                tracing::warn!(drain = %drain.id, error, "could not send lines to a log drain");
+                if backoff.is_fresh() || error != logged {
+                    tracing::warn!(drain = %drain.id, error, "could not send lines to a log drain");
+                    logged = error;
+                }
             }
             Ok(()) if !backoff.is_fresh() => {
                 tracing::info!(drain = %drain.id, "a log drain works again");
                 backoff.reset();
             }
-            Ok(()) | Err(_) => {}
+            Ok(()) => {}
         }
         let failed = outcome
             .is_err()

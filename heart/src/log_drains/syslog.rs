@@ -13,6 +13,7 @@ use rustls::pki_types::ServerName;
 use rustls_platform_verifier::ConfigVerifierExt as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
@@ -32,12 +33,19 @@ const APP_NAME_MAX: usize = 48;
 /// The pauses between two checks for the receiver's acknowledgment.
 const CHECK_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(50));
 
+/// How long a new connection must stay open before lines count as sent. A proxy without a backend, or a server that
+/// dislikes the token, acknowledges them and then closes.
+const PROBATION: Duration = Duration::from_millis(500);
+/// The most that a receiver may send during one batch. Syslog servers send nothing.
+const INPUT_MAX_BYTES: usize = 16 << 10;
+
 /// A connection to a syslog server.
 pub(super) struct Syslog {
     stream: Either<Box<TlsStream<TcpStream>>, TcpStream>,
     /// The socket below `stream`.
     socket: OwnedFd,
     structured_data: String,
+    opened: Instant,
 }
 
 impl Syslog {
@@ -63,6 +71,7 @@ impl Syslog {
         Ok(Self {
             stream,
             socket,
+            opened: Instant::now(),
             structured_data: given.map_or_else(|| "-".to_owned(), |(_, data)| data.into_owned()),
         })
     }
@@ -79,14 +88,20 @@ impl Syslog {
         self.stream.write_all(frames.as_bytes()).await?;
         self.stream.flush().await?;
         let (mut backoff, mut ignored) = (CHECK_BACKOFF, [0; 1024]);
-        loop {
+        let mut received = 0;
+        while received <= INPUT_MAX_BYTES {
             match tokio::time::timeout(backoff.next_wait(), self.stream.read(&mut ignored)).await {
                 Ok(Ok(0)) => return Err(io::Error::other("the receiver closed the connection")),
                 Ok(Err(error)) => return Err(error),
+                Ok(Ok(count)) => received += count,
+                Err(_) if self.opened.elapsed() < PROBATION => {}
                 Err(_) if unacknowledged_bytes(&self.socket)? == 0 => return Ok(()),
-                Ok(Ok(_)) | Err(_) => {}
+                Err(_) => {}
             }
         }
+        Err(io::Error::other(
+            "the receiver keeps sending, so it is not a syslog server",
+        ))
     }
 }
 

@@ -64,6 +64,7 @@ impl LogCommand for AddLogDrain {
             receiver: self.receiver.clone(),
             by: change.by.clone(),
             newest_instance: InstanceId(state.counters.instance),
+            added: change.now(),
             nodes: instances.map(|instance| instance.node).collect(),
         };
         change.renew_assignments(&drain);
@@ -175,6 +176,7 @@ impl State {
                 application: *application,
                 url: Secret::new(drain.url.0.clone()),
                 newest_instance: drain.newest_instance,
+                added: drain.added,
             })
         });
         assigned.collect()

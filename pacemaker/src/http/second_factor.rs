@@ -88,7 +88,10 @@ pub(super) fn check_code(
             CODE_REFUSED,
             "This code was already used. Wait for the next one.",
         )),
-        None => Err(refused(CODE_REFUSED, WRONG_CODE)),
+        None => {
+            tracing::warn!(user = %person, "refused a login with the right password and a wrong code");
+            Err(refused(CODE_REFUSED, WRONG_CODE))
+        }
     }
 }
 

@@ -4,6 +4,7 @@ use std::fs;
 
 use common::id::LogDrainId;
 use common::secret::Secret;
+use common::time::Timestamp;
 use tempfile::TempDir;
 
 use super::*;
@@ -11,6 +12,7 @@ use crate::samples;
 
 /// A drain that was added when instance 1 was the newest.
 struct Drain {
+    assigned: AssignedLogDrain,
     progress: Progress,
     directories: Directories,
     _data: TempDir,
@@ -24,9 +26,11 @@ impl Drain {
             application: samples::instance(1).subject.application_id,
             url: Secret::default(),
             newest_instance: InstanceId(1),
+            added: Timestamp(u64::MAX),
         };
         Self {
             progress: Progress::new(&assigned),
+            assigned,
             directories: Directories::new(data.path().to_owned()),
             _data: data,
         }
@@ -36,7 +40,7 @@ impl Drain {
         let instances = instances.iter().copied().map(samples::instance);
         let assignment = samples::assignment(instances.collect());
         self.progress
-            .follow(&assignment, InstanceId(1), &self.directories);
+            .follow(&assignment, &self.assigned, &self.directories);
     }
 
     /// Replaces an instance's log by one segment.
@@ -124,4 +128,32 @@ fn a_busy_instance_does_not_starve_the_others() {
     assert_eq!(batches[1][0], "quiet");
     let lengths = batches.map(|batch| batch.len());
     assert_eq!(lengths, [BATCH_LINES, BATCH_LINES, BATCH_LINES, 1, 0]);
+}
+
+#[test]
+fn a_node_that_hears_of_a_drain_late_sends_what_was_written_since() {
+    let mut drain = Drain::new();
+    drain.assigned.added = Timestamp(2000);
+    drain.write(1, 0, "");
+    let live = drain.directories.instance(InstanceId(1)).log();
+    let mut times = logs::TimeWriter::open(&logs::Segment::at(&live, 0)).unwrap();
+    times.record(0, Timestamp(1000)).unwrap();
+    times.record(7, Timestamp(3000)).unwrap();
+    fs::write(log::segment_path(&live, 0), "before\nafter\n").unwrap();
+
+    drain.assign(&[1]);
+
+    assert_eq!(drain.send(), ["after"]);
+}
+
+#[test]
+fn failures_end_when_nothing_is_left_to_send_from_this_node() {
+    let mut drain = Drain::new();
+    drain.assign(&[2]);
+    drain.progress.status.failures = 8;
+
+    drain.assign(&[]);
+
+    assert!(drain.send().is_empty());
+    assert_eq!(drain.progress.status.failures, 0);
 }

@@ -31,7 +31,11 @@ impl LogCommand for AddCron {
     }
 
     fn audit(&self, _state: &State) -> Option<AuditNote> {
-        let text = format!("added the cron `{}`", self.spec.name);
+        let spec = &self.spec;
+        // A query may contain a key.
+        let path = spec.uri.split('?').next();
+        let action = spec.command.as_deref().or(path).unwrap_or_default();
+        let text = format!("added the cron `{}`, which runs `{action}`", spec.name);
         Some(AuditNote::application(self.application, text))
     }
 
@@ -60,6 +64,9 @@ impl LogCommand for AddCron {
             application.added_crons.insert(key.clone(), spec);
         }
         change.redefine_cron(self.application, &key);
+        if let Some(record) = change.cron(self.application, &key) {
+            record.suspended = false;
+        }
         Ok(Outcome::Done)
     }
 }
@@ -157,7 +164,6 @@ impl Transition<'_> {
         let now = self.now();
         self.adopt_crons(id);
         if let Some(record) = self.cron(id, key) {
-            record.suspended = false;
             record.failures = 0;
             record.begin(now);
         }

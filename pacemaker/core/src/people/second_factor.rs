@@ -42,6 +42,10 @@ impl LogCommand for SetSecondFactor {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let people = &mut change.state.people;
+        let mut sessions = people.sessions.values();
+        if !sessions.any(|one| one.id == self.session && one.person == self.person) {
+            return Err(stale("the session has just ended"));
+        }
         let person = people.persons.get_mut(&self.person);
         let person = person.filter(|person| person.password.as_ref() == Some(&self.password));
         let person = person.ok_or_else(|| stale("the password has just been changed"))?;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::id::{ApplicationId, InstanceId, LogDrainId, NodeId};
+use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::records::settings::Sealed;
@@ -35,6 +36,8 @@ pub struct LogDrain {
     pub by: Option<String>,
     /// The newest instance when it was added.
     pub newest_instance: InstanceId,
+    /// When it was added.
+    pub added: Timestamp,
     /// The nodes that have had an instance of the application since then. They keep the drain after their last
     /// instance has left, because its lines may still be waiting.
     pub nodes: BTreeSet<NodeId>,

@@ -101,7 +101,7 @@ impl Backups {
         let is_third = protocol >= ProtocolVersion::THIRD;
         let failure = note.outcome.as_ref().err();
         let failure = failure.map(|why| head(why, MESSAGE_MAX_BYTES));
-        if is_third && wanted.task() == OrderView::BackUp {
+        if is_third && wanted.task() == OrderView::BackUp && wanted.adopts.is_none() {
             self.failure = failure.clone().map(|why| (now, why));
         }
         self.ended = Some(EndedOrder {

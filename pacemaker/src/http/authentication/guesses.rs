@@ -32,6 +32,8 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 const CODE_WAIT_MAX: Duration = Duration::from_secs(900);
 /// How long wrong attempts are remembered after the last one.
 const KEPT: Duration = Duration::from_secs(3600);
+/// The same for codes. With a shorter time, guessing in bursts would avoid the longest wait.
+const CODES_KEPT: Duration = Duration::from_secs(24 * 3600);
 /// The most counts that are kept, some megabytes; beyond that, the oldest tenth is forgotten.
 const COUNTED_MAX: usize = 20_000;
 
@@ -116,7 +118,7 @@ impl Guesses {
         let [person, address, both] = subjects(person, address);
         let is_hunted = counts
             .get(&person)
-            .is_some_and(|wrong| wrong.is_kept(now) && wrong.count >= MANY);
+            .is_some_and(|wrong| wrong.is_kept(&person, now) && wrong.count >= MANY);
         let free = if is_hunted { 1 } else { FREE };
         let wait = left(&counts, &both, free, now);
         let wait = wait.max(left(&counts, &address, FREE_OF_ADDRESS, now));
@@ -128,8 +130,12 @@ impl Guesses {
 }
 
 impl FailedLogins {
-    fn is_kept(self, now: Instant) -> bool {
-        now.saturating_duration_since(self.last) < KEPT
+    fn is_kept(self, subject: &Subject, now: Instant) -> bool {
+        let kept = match subject {
+            Subject::Codes(_) => CODES_KEPT,
+            Subject::Person(_) | Subject::Address(_) | Subject::Both(..) => KEPT,
+        };
+        now.saturating_duration_since(self.last) < kept
     }
 }
 
@@ -137,7 +143,9 @@ type Counts = HashMap<Subject, FailedLogins>;
 
 /// How long the next attempt still has to wait.
 fn left(counts: &Counts, subject: &Subject, free: u32, now: Instant) -> Option<Duration> {
-    let wrong = counts.get(subject).filter(|wrong| wrong.is_kept(now))?;
+    let wrong = counts
+        .get(subject)
+        .filter(|wrong| wrong.is_kept(subject, now))?;
     let longest = match subject {
         Subject::Codes(_) => CODE_WAIT_MAX,
         Subject::Person(_) | Subject::Address(_) | Subject::Both(..) => WAIT_MAX,
@@ -149,7 +157,7 @@ fn left(counts: &Counts, subject: &Subject, free: u32, now: Instant) -> Option<D
 
 fn count(counts: &mut Counts, subjects: impl IntoIterator<Item = Subject>, now: Instant) {
     if counts.len() >= COUNTED_MAX {
-        counts.retain(|_, wrong| wrong.is_kept(now));
+        counts.retain(|subject, wrong| wrong.is_kept(subject, now));
     }
     if counts.len() >= COUNTED_MAX {
         let mut times: Vec<Instant> = counts.values().map(|wrong| wrong.last).collect();
@@ -159,11 +167,11 @@ fn count(counts: &mut Counts, subjects: impl IntoIterator<Item = Subject>, now: 
         counts.retain(|subject, wrong| wrong.last > cut || matches!(subject, Subject::Codes(_)));
     }
     for subject in subjects {
-        let wrong = counts.entry(subject).or_insert(FailedLogins {
+        let wrong = counts.entry(subject.clone()).or_insert(FailedLogins {
             count: 0,
             last: now,
         });
-        if !wrong.is_kept(now) {
+        if !wrong.is_kept(&subject, now) {
             wrong.count = 0;
         }
         wrong.count = wrong.count.saturating_add(1);
@@ -279,6 +287,10 @@ mod tests {
         let taken = waits.filter(Option::is_none).count();
 
         assert!((96..115).contains(&taken), "{taken} attempts in a day");
+        let after_a_pause = start + Duration::from_secs(26 * 3600);
+        let burst = (0..600).map(|second| after_a_pause + Duration::from_secs(second));
+        let waits = burst.map(|now| guesses.take_one(Subject::Codes(name("ada")), FREE, now));
+        assert_eq!(waits.filter(Option::is_none).count(), 1);
     }
 
     #[test]

@@ -405,6 +405,20 @@ fn trusting(cluster: &Secure) -> reqwest::ClientBuilder {
         .danger_accept_invalid_hostnames(true)
 }
 
+/// The parameters of paths that are numbers.
+const NUMBERED: [&str; 10] = [
+    "{application}",
+    "{version}",
+    "{job}",
+    "{instance}",
+    "{run}",
+    "{token}",
+    "{session}",
+    "{channel}",
+    "{drain}",
+    "{person}",
+];
+
 #[tokio::test]
 async fn s2_every_endpoint_is_for_those_it_is_for() {
     let cluster = Secure::start().await;
@@ -453,20 +467,9 @@ async fn s2_every_endpoint_is_for_those_it_is_for() {
             .replace("{node}", node)
             .replace("{digest}", &"a".repeat(64))
             .replace("{action}", "start");
-        let filled = [
-            "{application}",
-            "{version}",
-            "{job}",
-            "{instance}",
-            "{run}",
-            "{token}",
-            "{session}",
-            "{channel}",
-            "{drain}",
-            "{person}",
-        ]
-        .iter()
-        .fold(filled, |path, name| path.replace(name, "999"));
+        let filled = NUMBERED
+            .iter()
+            .fold(filled, |path, name| path.replace(name, "999"));
         let url = format!("{}{filled}?wait=false", cluster.url);
         for sender in &senders {
             let seen = sender.send(&url, method).await;

@@ -76,7 +76,7 @@ fn row(shown: &ApplicationPage, cron: &CronView) -> Markup {
     let button = |action: &str, label: &str| {
         html! {
             form method="post" action=(shown.path(&format!("/crons/{action}"))) {
-                @if action == "remove" { (ask(&format!("Remove the cron {} and its past runs?", cron.name))) }
+                @if action == "remove" { (ask(&format!("Remove the cron {}? Its past runs may be deleted too.", cron.name))) }
                 input type="hidden" name="cron" value=(cron.key());
                 button .quiet { (label) }
             }

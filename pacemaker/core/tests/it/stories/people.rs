@@ -428,3 +428,18 @@ fn workspace_has_no_more_than_it_may() {
     world.deploy_well(&version_spec("hello", vec![instance_type("web", 2)]));
     assert_eq!(world.state.used_in(&workspace).unwrap().instances, Some(2));
 }
+
+#[test]
+fn a_session_that_has_ended_cannot_remove_the_second_factor() {
+    let mut world = with_second_factor();
+    let remove = Command::SetSecondFactor(SetSecondFactor {
+        person: "ada".parse().unwrap(),
+        password: Secret::new("hash".to_owned()),
+        factor: None,
+        session: TokenId(999),
+    });
+
+    let refused = world.apply(&remove).unwrap_err();
+
+    assert_eq!(refused.code, RejectionCode::Stale);
+}
