@@ -41,7 +41,7 @@ pub(crate) struct LogsArguments {
     /// Only this instance, of any version, even if it is gone.
     #[arg(long, value_name = "N", value_parser = value::instance)]
     instance: Option<InstanceId>,
-    /// How many past lines to show: of each instance (100 by default), or of a search (all by default).
+    /// The number of past lines to show: of each instance (100 by default), or of a search (all by default).
     #[arg(short = 'n', long, value_name = "N", value_parser = value::count)]
     lines: Option<u32>,
     /// Only lines from this time on.

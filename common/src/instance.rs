@@ -86,7 +86,7 @@ pub struct GoneInstance {
     pub at: Timestamp,
 }
 
-/// How many removed instances of an application are remembered: enough for the last few changes, which people ask
+/// The removed instances of an application that are remembered: enough for the last few changes, which people ask
 /// about. A search finds the logs of earlier ones.
 pub const GONE_INSTANCES_KEPT: usize = 20;
 

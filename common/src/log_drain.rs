@@ -58,7 +58,7 @@ pub struct AssignedLogDrain {
     pub added: Timestamp,
 }
 
-/// What has happened to the output for a drain.
+/// The output that a drain has received, is waiting for, or has lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogDrainStatus {
     /// The lines that the receiver has accepted.

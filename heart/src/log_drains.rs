@@ -32,7 +32,7 @@ use self::progress::{Progress, SharedProgress};
 use crate::directories::Directories;
 use crate::execute::Assignments;
 
-/// How often to measure the logs and save the progress. After a crash, the lines of this period are sent again.
+/// The interval for measuring logs and saving the progress. After a crash, the lines of this period are sent again.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The status of each drain, for reports.

@@ -7,7 +7,7 @@ use aws_lc_rs::hmac;
 use common::time::Timestamp;
 use data_encoding::BASE32_NOPAD;
 
-/// How long each code is shown.
+/// The time for which each code is shown.
 const STEP_MS: u64 = 30_000;
 /// RFC 4226 requires 128 bits, and HMAC-SHA-1 gains nothing from more than one block.
 const KEY_BYTES: RangeInclusive<usize> = 16..=64;

@@ -32,7 +32,7 @@ pub(crate) struct AddArguments {
     /// The time zone of the schedule, such as Europe/Berlin. The default is UTC.
     #[arg(long, value_name = "ZONE")]
     timezone: Option<String>,
-    /// How long a run may take. The default is 5m.
+    /// The time limit of a run. The default is 5m.
     #[arg(long, value_name = "TIME")]
     timeout: Option<String>,
 }

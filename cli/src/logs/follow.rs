@@ -21,7 +21,7 @@ use crate::error::CommandError;
 const CHUNKS_WAITING: usize = 16;
 /// The time between two searches for new instances.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a slow node may hold up the past lines of the others. Its own follow later.
+/// The longest wait for a slow node before the past lines of the others are shown. Its own follow later.
 const FIRST_READ_PATIENCE: Duration = Duration::from_secs(2);
 
 /// The logs that are followed.

@@ -19,10 +19,10 @@ use crate::progress::write_stderr;
 
 /// The time between two searches for new requests.
 const REQUESTS_INTERVAL: Duration = Duration::from_secs(1);
-/// How far consecutive searches for requests overlap: routers write their lines late, and their clocks differ.
+/// The overlap of consecutive searches for requests: routers write their lines late, and their clocks differ.
 const REQUESTS_OVERLAP: Span = Span::seconds(5);
 
-/// How far this computer's clock may be ahead of the routers'. If no requests come, each search reads this far back.
+/// The most that this computer's clock may be ahead of a router's. If no requests come, each search reads this far back.
 const CLOCK_DIFFERENCE: Span = Span::seconds(60);
 
 /// The search that the arguments describe.

@@ -18,12 +18,12 @@ use host::remove_if_present;
 const PREFIX: &str = "output-";
 const SUFFIX: &str = ".log";
 
-/// How often to start a read again because rotation removed the segment that it was about to open.
+/// The most retries of a read whose segment was removed by rotation before it could be opened.
 ///
 /// This takes a whole new segment each time, so even two in a row are rare.
 const ROTATION_RETRIES: usize = 8;
 
-/// How much to read at once when searching backwards for line endings.
+/// The bytes to read at once when searching backwards for line endings.
 const SEARCH_STEP: usize = 64 << 10;
 
 /// A part of the output.

@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 /// The size of the pieces of a response.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// How long a search runs before it gives way to others, and notices whether its reader is gone.
+/// The time after which a search gives way to others, and notices whether its reader is gone.
 const TURN: Duration = Duration::from_millis(50);
 
 /// The threads that search at the same time. The other cores belong to the applications.

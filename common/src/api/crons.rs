@@ -128,7 +128,7 @@ pub struct NewCron {
     /// The IANA name of the schedule's time zone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timezone: Option<String>,
-    /// How long a run may take, such as `30m`.
+    /// The time limit of a run, such as `30m`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout: Option<String>,
 }

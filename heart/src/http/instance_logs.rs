@@ -35,7 +35,7 @@ const ANSWER_MAX_BYTES: usize = 256 * 1024;
 /// The pauses between two looks for output while a reader waits: an idle reader costs five looks per second.
 const LOOK_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(200));
 
-/// How many readers may wait for output at once; others get an immediate response.
+/// The most readers that may wait for output at once; others get an immediate response.
 const FOLLOWERS_MAX: usize = 256;
 
 /// The state of the route for logs.
@@ -45,7 +45,7 @@ struct Logs {
     followers: Semaphore,
 }
 
-/// Where to start reading.
+/// The part of a log to read.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct LogQuery {

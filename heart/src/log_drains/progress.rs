@@ -1,4 +1,4 @@
-//! How far each instance's log has been sent to one drain, and the lines that come next.
+//! The position of one drain in each instance's log, and the lines that come next.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -233,7 +233,7 @@ impl Progress {
     }
 }
 
-/// Where an instance's log was found.
+/// The place in which an instance's log was found.
 #[derive(Clone, Copy)]
 enum LogPlace {
     /// In the instance's directory, where it may still grow.

@@ -33,7 +33,7 @@ const APP_NAME_MAX: usize = 48;
 /// The pauses between two checks for the receiver's acknowledgment.
 const CHECK_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(50));
 
-/// How long a new connection must stay open before lines count as sent. A proxy without a backend, or a server that
+/// The time that a new connection must stay open before lines count as sent. A proxy without a backend, or a server that
 /// dislikes the token, acknowledges them and then closes.
 const PROBATION: Duration = Duration::from_millis(500);
 /// The most that a receiver may send during one batch. Syslog servers send nothing.

@@ -19,12 +19,12 @@ pub(crate) use masker::Masker;
 pub(crate) use masks::Masks;
 pub(crate) use writer::{Step, Writer, append_line};
 
-/// How much output of an instance to keep on disk.
+/// The limits of one instance's output on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogLimits {
     /// The length at which a segment ends and the next one starts.
     pub segment_bytes: u64,
-    /// How many full segments to keep, including the current one; at least one.
+    /// The number of full segments to keep, including the current one; at least one.
     pub segments: u32,
 }
 

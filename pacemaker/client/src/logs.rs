@@ -17,7 +17,7 @@ use crate::Client;
 use crate::error::Error;
 use crate::transport::{ANSWER_TIMEOUT, RetryPolicy, WATCH_TIMEOUT, accept};
 
-/// How long the result of a search may be read: it may be large, and wait for a person at a pager.
+/// The time limit for reading the result of a search: it may be large, and wait for a person at a pager.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 /// The longest entry: a line that is not split, with every byte escaped.
 const ENTRY_MAX_BYTES: u64 = 2 << 20;

@@ -34,7 +34,7 @@ const PIECES_PER_ROUND: usize = 64;
 /// The hearts that are copied at the same time.
 const HEARTS_AT_ONCE: usize = 16;
 
-/// How far the logs of one heart have been copied.
+/// The progress of copying one heart's logs.
 #[derive(Debug, Default)]
 struct CopyProgress {
     /// The logs of instances that were removed before this time are complete.

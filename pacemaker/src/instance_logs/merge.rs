@@ -13,7 +13,7 @@ use logs::LastLines;
 use pacemaker_client::LogEntries;
 use tokio::time::timeout;
 
-/// How long a node may search without finding a line: enough for the largest logs on a slow disk.
+/// The longest that a node may search without finding a line: enough for the largest logs on a slow disk.
 const SILENCE_MAX: Duration = Duration::from_secs(300);
 
 /// The answer of one node.

@@ -20,7 +20,7 @@ use super::InstanceLogs;
 use super::merge::{NodeAnswer, merge};
 use crate::peers::REPLICA_LOG_SEARCH;
 
-/// How long a node may take to accept a search. It answers before it begins to read.
+/// The time in which a node must accept a search. It answers before it begins to read.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The nodes that are asked at the same time.
 const ASKED_AT_ONCE: usize = 64;

@@ -1,4 +1,4 @@
-//! Which lines a drain gets, and what counts as lost.
+//! The lines that a drain gets, and those that count as lost.
 
 use std::fs;
 

@@ -20,7 +20,7 @@ use super::{FILE_NAME, file};
 
 /// The size of a window: about 3,000 requests.
 const WINDOW_BYTES: u64 = 1 << 20;
-/// How far a line can be out of order: workers hold lines for a second, and the writer's queue for another.
+/// The most that a line is out of order: workers hold lines for a second, and the writer's queue for another.
 const DISORDER: Span = Span::seconds(3);
 
 /// A line of the access log, as far as searches need it.

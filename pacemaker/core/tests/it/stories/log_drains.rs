@@ -1,4 +1,4 @@
-//! Which nodes get a log drain, and how their reports add up.
+//! The nodes that get a log drain, and the sum of their reports.
 
 use std::collections::BTreeSet;
 
