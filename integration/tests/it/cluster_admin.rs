@@ -64,8 +64,9 @@ impl Admin {
         for machine in [2, 3] {
             let token = self.json(&["cluster", "token", "--roles", ALL]).await?;
             self.join(machine, text(&token["join_command"])?)?;
+            // One after the other, so that each machine's node has its number.
+            self.lists(machine.into()).await?;
         }
-        self.lists(3).await?;
         self.has_voters(3).await?;
         Ok(made)
     }
