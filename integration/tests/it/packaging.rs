@@ -153,3 +153,30 @@ fn equal_packages_have_equal_bytes() -> Result<()> {
     assert!(first == second, "the packages differ");
     Ok(())
 }
+
+#[test]
+fn the_installer_replaces_pm_only_with_a_program_that_has_the_right_checksum() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let (downloads, bin) = (
+        directory.path().join("downloads"),
+        directory.path().join("my bin"),
+    );
+    let program = downloads.join(format!("pm-linux-{}", std::env::consts::ARCH));
+    fs::create_dir(&downloads)?;
+    fs::copy(pm_program()?, &program)?;
+    fs::write(downloads.join("pm-linux-other"), "for another architecture")?;
+    let release = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/release");
+    said(Command::new(release).arg("--index").arg(&downloads))?;
+    let mut install = Command::new(downloads.join("install.sh"));
+    install.env("PM_INSTALL_DIR", &bin);
+
+    let installed = said(&mut install)?;
+    fs::write(&program, "#!/bin/sh\necho pm 9\n")?;
+    let refused = said(&mut install).err().context("it is refused")?;
+
+    let version = said(Command::new(bin.join("pm")).arg("--version"))?;
+    assert!(installed.contains(version.trim_end()), "{installed}");
+    assert!(refused.to_string().contains("wrong checksum"), "{refused}");
+    assert_eq!(fs::read_dir(&bin)?.count(), 1);
+    Ok(())
+}

@@ -1,0 +1,58 @@
+#!/bin/sh
+# Installs `pm`, the program of Paasmaker, after checking it against the checksum below. It goes to /usr/local/bin for
+# root, and to ~/.local/bin for other users; PM_INSTALL_DIR names another directory. PM_DOWNLOAD_URL names a mirror.
+set -eu
+
+url=${PM_DOWNLOAD_URL:-'@URL@'}
+checksums='
+@CHECKSUMS@
+'
+
+fail() {
+    echo "could not install pm: $1" >&2
+    exit 1
+}
+
+download() {
+    if [ -z "$url" ]; then
+        cp "$(dirname "$0")/$1" "$2"
+    elif command -v curl >/dev/null; then
+        curl -fsSL --retry 3 -o "$2" "$url/$1"
+    elif command -v wget >/dev/null; then
+        wget -q -O "$2" "$url/$1"
+    else
+        fail "neither curl nor wget is installed"
+    fi
+}
+
+main() {
+    [ "$(uname -s)" = Linux ] || fail "it runs only on Linux; from other systems, deploy with git push"
+    name=pm-linux-$(uname -m)
+    expected=$(echo "$checksums" | sed -n "s/  $name\$//p")
+    [ -n "$expected" ] || fail "this release has no program for $(uname -m)"
+    directory=${PM_INSTALL_DIR:-}
+    if [ -z "$directory" ]; then
+        # A second copy would hide the package's from users, while its service kept running the old one.
+        [ ! -e /usr/share/doc/paasmaker/copyright ] || fail "the package paasmaker is installed: upgrade it with apt"
+        if [ "$(id -u)" = 0 ]; then directory=/usr/local/bin; else directory=$HOME/.local/bin; fi
+    fi
+    mkdir -p "$directory"
+    # In the same directory, so that one rename replaces a `pm` that is running.
+    partial=$(mktemp "$directory/.pm.XXXXXX")
+    trap 'rm -f "$partial"' EXIT
+    trap 'exit 1' HUP INT TERM
+    download "$name" "$partial" || fail "could not get $name from ${url:-the directory of this script}"
+    actual=$(sha256sum <"$partial")
+    [ "${actual%% *}" = "$expected" ] || fail "$name has the wrong checksum: it is damaged, or from another release"
+    chmod 755 "$partial"
+    version=$("$partial" --version) || fail "it does not run here; it needs glibc 2.28 or newer"
+    mv -f "$partial" "$directory/pm"
+    echo "Installed $version as $directory/pm."
+    case :$PATH: in
+    *:"$directory":*) ;;
+    *) echo "Add $directory to your PATH." ;;
+    esac
+}
+
+# Last, so that a download of this script that breaks off does nothing.
+main
