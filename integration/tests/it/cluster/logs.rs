@@ -49,10 +49,12 @@ async fn a_search_finds_the_lines_of_a_machine_that_is_dead_or_removed() -> Resu
             .contains("does not answer: only the lines that were copied"),
         "{dead:?}"
     );
-    cluster
-        .pm(&["node", "remove", &node.to_string()])
-        .await?
-        .success()?;
+    // Its router may count as silent a moment after its heart.
+    eventually("the dead node is removed", || async {
+        let removal = cluster.pm(&["node", "remove", &node.to_string()]).await;
+        removal.ok()?.success().ok()
+    })
+    .await?;
     let removed = cluster.pm(&search).await?.success()?;
     ensure!(removed.stdout == before, "{before}\n{removed:?}");
     cluster.passed();
