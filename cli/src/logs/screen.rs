@@ -124,7 +124,7 @@ impl<'a> Screen<'a> {
         }
     }
 
-    /// Ends the incomplete line of an instance that will print no more.
+    /// Ends the incomplete last line of an instance whose log has ended.
     pub(super) fn close(&mut self, instance: InstanceId) {
         if self.open.take_if(|open| *open == instance).is_some() {
             self.buffer.push(b'\n');
