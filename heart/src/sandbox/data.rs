@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use common::assignment::{REPLACED_FILES, service_of_directory};
@@ -36,6 +37,8 @@ impl DataDirectories<'_> {
         let replaced = self.directory.join(REPLACED_FILES);
         fs::create_dir_all(&replaced)?;
         own_all(&replaced, user)?;
+        // The client lists it, which the umask of the systemd service would forbid.
+        fs::set_permissions(&self.directory, fs::Permissions::from_mode(0o755))?;
         Ok(Mount::write(&self.directory, ALL_DIRECTORIES))
     }
 
