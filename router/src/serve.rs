@@ -31,6 +31,10 @@ const TICK: Duration = Duration::from_secs(1);
 /// The wait after a connection could not be accepted, usually for lack of descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 
+/// How long connections stay open at the start of a drain. A busy client learns from its next response that it must
+/// reconnect. If its connection were just closed, a request on its way would be lost.
+const NOTICE: Duration = Duration::from_millis(250);
+
 /// How often a new connection above the limit checks for an idle one to replace.
 const PLACE_RETRY: Duration = Duration::from_millis(20);
 
@@ -232,14 +236,17 @@ impl WorkerContext {
     /// Waits for the requests in progress, then closes the remaining connections.
     async fn drain(&self) {
         let worker = &self.worker;
-        worker.connections.finish_all();
-        let all_ended = async {
+        let all_ended = async || {
             while worker.connections.len() > 0 {
                 worker.connections.ended.notified().await;
             }
         };
         let limit = worker.shared.limits.drain;
-        if timeout(limit, all_ended).await.is_err() {
+        worker.is_closing.set(true);
+        if timeout(NOTICE, all_ended()).await.is_err() {
+            worker.connections.finish_all();
+        }
+        if timeout(limit, all_ended()).await.is_err() {
             tracing::warn!(
                 worker = worker.index,
                 connections = worker.connections.len(),

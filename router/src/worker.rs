@@ -92,6 +92,8 @@ pub(crate) struct Worker {
     pub(crate) log: Option<Lines>,
     /// Wakes held requests when the table has changed.
     pub(crate) table_changed: Notify,
+    /// True during the drain, when every response ends its connection.
+    pub(crate) is_closing: Cell<bool>,
     /// Cancelled when the drain has taken too long, so that tunnels end.
     pub(crate) ending: CancellationToken,
 }
@@ -108,6 +110,7 @@ impl Worker {
             requests: Cell::new(0),
             log: shared.log.clone().map(Lines::new),
             table_changed: Notify::new(),
+            is_closing: Cell::new(false),
             ending: CancellationToken::new(),
             shared,
         })

@@ -67,7 +67,7 @@ pub(crate) fn serve(
             record.answered_itself(response.status());
             drop(prepared);
             stop_reading(&record).await;
-            return Ok(give(&client, http2_bodies, record, *response));
+            return Ok(give((&worker, &client), http2_bodies, record, *response));
         }
         let answer = match &mut prepared {
             Ok(prepared) => exchange(&worker, &mut record, prepared).await,
@@ -103,7 +103,7 @@ pub(crate) fn serve(
                 answer::refuse(refusal, limit, record.searchable_id())
             }
         };
-        Ok(give(&client, http2_bodies, record, response))
+        Ok(give((&worker, &client), http2_bodies, record, response))
     }
 }
 
@@ -116,12 +116,16 @@ async fn stop_reading(record: &Record) {
 
 /// Prepares a response for hyper; `record` ends with its body.
 fn give(
-    client: &Client,
+    (worker, client): (&Worker, &Client),
     http2_bodies: Option<Rc<Bodies>>,
     record: Record,
-    response: Response<ResponseBody>,
+    mut response: Response<ResponseBody>,
 ) -> Response<ClientBody> {
     client.activity.bypass.set_may_be_tunnel(false);
+    if worker.is_closing.get() && http2_bodies.is_none() {
+        let close = HeaderValue::from_static("close");
+        response.headers_mut().insert(CONNECTION, close);
+    }
     response.map(|body| {
         let body = body.with_record(record);
         match http2_bodies {

@@ -26,7 +26,7 @@ async fn requests_in_flight_end_and_their_connections_close() {
     assert_eq!(
         idle.read_to_end().await,
         b"",
-        "idle connections close at once"
+        "idle connections close first"
     );
     eventually("nobody is accepted", || {
         std::net::TcpStream::connect(address).is_err()
@@ -63,6 +63,32 @@ async fn who_has_connected_before_the_end_may_still_ask() {
         assert_eq!(answer.status, 200);
         assert_eq!(wire.read_to_end().await, b"");
     }
+    world.stop().await;
+}
+
+#[tokio::test]
+async fn a_busy_client_is_told_before_its_connection_closes() {
+    let application = Application::start("one").await;
+    let world = World::start().await;
+    world
+        .publish(&[("one.test", route(&[(1, application.address)]))])
+        .await;
+    let mut wire = Wire::connect(world.address()).await;
+
+    loop {
+        wire.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
+        let answer = wire.read_answer().await.expect("an answer");
+        if answer.header("connection") == Some("close") {
+            break;
+        }
+        world.shutdown.cancel();
+        eventually("the drain has begun", || {
+            std::net::TcpStream::connect(world.address()).is_err()
+        })
+        .await;
+    }
+
+    assert_eq!(wire.read_to_end().await, b"");
     world.stop().await;
 }
 
