@@ -26,7 +26,7 @@ download() {
 }
 
 main() {
-    [ "$(uname -s)" = Linux ] || fail "it runs only on Linux; from other systems, deploy with git push"
+    [ "$(uname -s)" = Linux ] || fail "it runs only on Linux; install it on the server, and use it from here over SSH"
     name=pm-linux-$(uname -m)
     expected=$(echo "$checksums" | sed -n "s/  $name\$//p")
     [ -n "$expected" ] || fail "this release has no program for $(uname -m)"

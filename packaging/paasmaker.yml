@@ -35,3 +35,6 @@ data_dir: /var/lib/paasmaker
 # router_https_port: 443
 # trusted_clients: [10.0.0.0/8]
 # access_log: true
+
+# The port on which users run `pm` over SSH, on a machine with a pacemaker.
+# ssh_port: 2222

@@ -1,6 +1,8 @@
 //! `pm cert`: the certificates of hostnames, and the authority that signs them.
 
-use std::path::{Path, PathBuf};
+mod dns;
+
+use std::path::PathBuf;
 
 use agent::now;
 use clap::{Args, Subcommand, ValueHint};
@@ -16,6 +18,7 @@ use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
 use crate::login::Secrets;
 use crate::output::{in_future, table, until};
+use crate::text_file::read;
 use crate::value;
 
 #[derive(Debug, Subcommand)]
@@ -24,9 +27,11 @@ pub(crate) enum CertVerb {
     List,
     /// Choose the authority that signs certificates automatically, for all hostnames.
     Authority(AuthorityArguments),
+    /// Let the cluster create DNS records at a provider, for wildcard certificates; or list the zones.
+    Dns(dns::DnsArguments),
     /// Use your own certificate for the hostnames that it names.
     Add {
-        /// A PEM file with the certificate and its intermediate certificates.
+        /// A PEM file with the certificate and its intermediate certificates; `-` is standard input.
         #[arg(value_parser = value::path(), value_hint = ValueHint::FilePath)]
         chain: PathBuf,
         /// A file with the private key [default: the file with the certificate].
@@ -71,7 +76,7 @@ pub(crate) struct AuthorityArguments {
 }
 
 /// The ACME directory of Let's Encrypt.
-const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+pub(crate) const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
 pub(crate) async fn run(connection: &Connection, verb: &CertVerb) -> Result<(), CommandError> {
     let client = &connection.client;
@@ -82,10 +87,12 @@ pub(crate) async fn run(connection: &Connection, verb: &CertVerb) -> Result<(), 
         }
         CertVerb::Root => root(connection, &view(connection).await?),
         CertVerb::Authority(arguments) => set_authority(connection, arguments).await,
+        CertVerb::Dns(arguments) => dns::run(connection, arguments).await,
         CertVerb::Add { chain, key } => {
+            let text = read(chain)?;
             let new = NewCertificate {
-                chain: read(chain)?,
-                key: Secret::new(read(key.as_ref().unwrap_or(chain))?),
+                key: Secret::new(key.as_deref().map_or_else(|| Ok(text.clone()), read)?),
+                chain: text,
             };
             let once = idempotency_key()?;
             let added = client.change(&ADD, (), &new, Some(&once)).await;
@@ -179,13 +186,6 @@ async fn set_authority(
     set.await.map_err(connection.failed(doing))?;
     let nothing = serde_json::json!({});
     connection.output.result(&nothing, |_| words.to_owned())
-}
-
-fn read(path: &Path) -> Result<String, CommandError> {
-    let bytes = std::fs::read(path);
-    let bytes =
-        bytes.map_err(|error| CommandError::file(format!("read {}", path.display()), &error))?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 fn names<'view>(names: impl Iterator<Item = &'view String>) -> String {

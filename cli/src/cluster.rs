@@ -1,12 +1,16 @@
 //! `pm cluster`: creates a cluster, lets machines join it, and shows its state.
 
+pub(crate) mod backup;
 mod disk;
+pub(crate) mod hostname;
 pub(crate) mod init;
 pub(crate) mod rebalance;
 pub(crate) mod recover;
 mod status;
 
-use clap::{Args, Subcommand};
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, ValueHint};
 use common::api::JoinTokenCreated;
 use common::api::cluster::REMOVE_MEMBER;
 use common::id::NodeId;
@@ -39,8 +43,31 @@ pub(crate) enum ClusterVerb {
         #[arg(value_parser = value::node)]
         node: NodeArgument,
     },
+    /// Show or change the domain that generated hostnames end with.
+    Hostname(hostname::HostnameArguments),
+    /// Upgrade every machine to the version of this `pm`, over SSH and without losing a request.
+    Upgrade(UpgradeArguments),
+    /// Back up the running cluster to a file or to the bucket, for `pm up --restore`.
+    Backup(backup::BackupArguments),
     /// Let this machine's pacemaker continue alone, after the majority is lost for good.
     Recover(recover::RecoverArguments),
+}
+
+/// Arguments of `pm cluster upgrade`.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+Machines are upgraded one at a time, the leader last. After each, everything that was healthy must be healthy again;
+otherwise, the upgrade stops and says how to go back. Running it again continues where it stopped.")]
+pub(crate) struct UpgradeArguments {
+    /// How to reach machines with `ssh` [default: as `pm up` did, or else root@ADDRESS].
+    #[arg(value_name = "USER@HOST")]
+    pub(crate) machines: Vec<String>,
+    /// A configuration file for `ssh`, instead of ~/.ssh/config.
+    #[arg(long, env = "PM_SSH_CONFIG", value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    pub(crate) ssh_config: Option<PathBuf>,
+    /// How long the cluster may take to be healthy again after each machine.
+    #[arg(long, value_name = "TIME", default_value = "2m")]
+    pub(crate) timeout: Time,
 }
 
 /// Arguments of `pm cluster token`.
@@ -80,9 +107,11 @@ impl JoinCommand {
 /// Runs the verbs that need a running cluster.
 pub(crate) async fn run(connection: &Connection, verb: &ClusterVerb) -> Result<(), CommandError> {
     match verb {
-        ClusterVerb::Init(_) | ClusterVerb::Recover(_) => {
-            unreachable!("it runs without a cluster")
+        ClusterVerb::Init(_) | ClusterVerb::Recover(_) | ClusterVerb::Upgrade(_) => {
+            unreachable!("it is dispatched with the other verbs that work on machines")
         }
+        ClusterVerb::Hostname(arguments) => hostname::run(connection, arguments).await,
+        ClusterVerb::Backup(arguments) => backup::run(connection, arguments).await,
         ClusterVerb::Status => status::run(connection).await,
         ClusterVerb::Disk => disk::run(connection).await,
         ClusterVerb::Rebalance(arguments) => rebalance::run(connection, arguments).await,

@@ -211,6 +211,7 @@ zone: a
 tags: {disk: ssd, cores: 4}
 router_port: 80
 router_address: 0.0.0.0
+ssh_port: 2222
 trusted_clients: [10.0.0.0/8]
 access_log: false
 isolation: require

@@ -79,6 +79,11 @@ impl Connection {
         })
     }
 
+    /// One URL of the cluster, for commands that are printed.
+    pub(crate) fn first_url(&self) -> &str {
+        self.url.split(',').next().unwrap_or_default()
+    }
+
     /// Describes an error of the API while `doing` something.
     pub(crate) fn failed(
         &self,

@@ -40,6 +40,12 @@ pub(crate) struct Login {
     /// When they were last fetched.
     #[serde(default)]
     pub(crate) refreshed: Timestamp,
+    /// How `pm up` has reached each node with `ssh`; none for this machine.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) machines: BTreeMap<u64, Option<String>>,
+    /// The target version of an unfinished upgrade, and the healthy instances of each type before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) upgrade: Option<(String, BTreeMap<String, usize>)>,
 }
 
 impl Login {
@@ -50,6 +56,8 @@ impl Login {
             authority,
             endpoints: Vec::new(),
             refreshed: Timestamp::default(),
+            machines: BTreeMap::new(),
+            upgrade: None,
         }
     }
 }
@@ -150,6 +158,11 @@ impl Logins {
         login.endpoints = endpoints;
         login.refreshed = now;
         true
+    }
+
+    /// The login for exactly this URL, to change it.
+    pub(crate) fn get_mut(&mut self, url: &str) -> Option<&mut Login> {
+        self.clusters.get_mut(&normal_url(url))
     }
 
     /// Replaces the file.

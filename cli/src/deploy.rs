@@ -37,7 +37,7 @@ pub(crate) use self::start::overtaken;
 /// Arguments of `pm deploy`.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct DeployArguments {
-    /// The directory or archive to deploy, or the address of a repository.
+    /// The directory or archive to deploy, or the address of a repository; `-` reads an archive from standard input.
     #[arg(default_value = ".", value_parser = value::path(), value_hint = ValueHint::DirPath)]
     pub(crate) directory: PathBuf,
     /// The manifest [default: manifest.yml in the directory].
@@ -92,7 +92,14 @@ pub(crate) async fn run(
     global: &GlobalArguments,
 ) -> Result<(), CommandError> {
     let (branch, commit) = (arguments.branch.as_deref(), arguments.commit.as_deref());
-    let source = Source::open(&arguments.directory, branch, commit)?;
+    // `open` refuses these flags for anything but a repository.
+    let source = if arguments.directory == Path::new(value::STANDARD_STREAM)
+        && branch.or(commit).is_none()
+    {
+        Source::of_input(arguments.name.as_ref())?
+    } else {
+        Source::open(&arguments.directory, branch, commit)?
+    };
     run_source(&source, arguments, global).await
 }
 
@@ -113,10 +120,10 @@ pub(crate) async fn deploy_source(
     global: &GlobalArguments,
 ) -> Result<DeployOutput, CommandError> {
     let named = &arguments.directory;
-    // The manifest may be in the fetched repository.
+    // The manifest may be in the fetched repository or archive.
     let fetched = |path: &PathBuf| {
         let inside = source.directory.join(path);
-        if source.is_repository && inside.is_file() {
+        if source.directory != *named && inside.is_file() {
             inside
         } else {
             path.clone()

@@ -58,6 +58,9 @@ pub(crate) struct DevArguments {
     /// The https port of the router on 127.0.0.1; 0 chooses a free one.
     #[arg(long, value_name = "PORT", default_value_t = 4254, requires = "tls", value_parser = value::port)]
     https_port: u16,
+    /// Serve SSH on this port of 127.0.0.1.
+    #[arg(long, value_name = "PORT", value_parser = value::port)]
+    ssh_port: Option<u16>,
     /// The range of ports for instances.
     ///
     /// Keep it below 32768, so that no outgoing connection can take one of these ports.
@@ -110,6 +113,7 @@ async fn foreground(
         api_port: arguments.api_port,
         router_port: arguments.router_port,
         https_port: arguments.tls.then_some(arguments.https_port),
+        ssh_port: arguments.ssh_port,
         instance_ports: arguments.instance_ports.clone(),
         cluster_hostname: arguments.cluster_hostname.clone(),
         watch_window: arguments.watch_window,

@@ -31,6 +31,7 @@ mod last_output;
 mod log_drain;
 mod login;
 mod logs;
+mod machine;
 mod man_pages;
 mod manifest;
 mod new_application;
@@ -53,12 +54,15 @@ mod runtime;
 mod scale;
 mod service;
 mod source;
+mod ssh_session;
 mod status;
 mod suggestion;
 mod temporary;
+mod text_file;
 mod token;
 mod top;
 mod turn;
+mod up;
 mod user;
 mod validate;
 mod value;
@@ -72,8 +76,10 @@ use std::ffi::OsString;
 use std::io::Write as _;
 use std::process::ExitCode;
 
+use common::api::ssh_keys::SESSION_VERB;
+
 use crate::error::{CommandError, code};
-use crate::output::Output;
+use crate::output::{Format, Output};
 use crate::verbs::Arguments;
 
 /// Exit code for wrong usage.
@@ -89,33 +95,46 @@ fn main() -> ExitCode {
         Some(verb) if verb == "shim" => return heart::shim::main(),
         Some(verb) if verb == "static" => return heart::static_site::main(),
         Some(verb) if verb == "server" => return heart::server::main(),
+        Some(verb) if verb == SESSION_VERB => {
+            return match ssh_session::words() {
+                Ok(words) => parse_and_run(words, ssh_session::run),
+                Err(error) => report(&error, Output::new(Format::Human)),
+            };
+        }
         Some(_) | None => {}
     }
-    let arguments = match Arguments::read(std::env::args_os()) {
+    parse_and_run(std::env::args_os().collect(), verbs::run)
+}
+
+/// Parses a command line, and runs its verb with `runner`.
+fn parse_and_run(
+    words: Vec<OsString>,
+    runner: fn(Arguments) -> Result<(), CommandError>,
+) -> ExitCode {
+    let is_json = asks_for_json(words.iter().cloned());
+    let arguments = match Arguments::read(words) {
         Ok(arguments) => arguments,
-        Err(error) if error.use_stderr() && asks_for_json(std::env::args_os()) => {
-            return tell_misuse(&error);
-        }
+        Err(error) if error.use_stderr() && is_json => return tell_misuse(&error),
         Err(error) => error.exit(),
     };
     let output = Output::new(arguments.global.format);
-    match verbs::run(arguments) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) if error.is_told => ExitCode::from(error.exit_code),
-        Err(error) => {
-            let text = if output.is_json() {
-                error.json()
-            } else {
-                error.human()
-            };
-            // If stderr is closed, only the exit code tells the caller.
-            std::io::stderr()
-                .lock()
-                .write_all(text.as_bytes())
-                .unwrap_or_default();
-            ExitCode::from(error.exit_code)
-        }
+    runner(arguments).map_or_else(|error| report(&error, output), |()| ExitCode::SUCCESS)
+}
+
+fn report(error: &CommandError, output: Output) -> ExitCode {
+    if !error.is_told {
+        let text = if output.is_json() {
+            error.json()
+        } else {
+            error.human()
+        };
+        // If stderr is closed, only the exit code tells the caller.
+        std::io::stderr()
+            .lock()
+            .write_all(text.as_bytes())
+            .unwrap_or_default();
     }
+    ExitCode::from(error.exit_code)
 }
 
 /// True if the arguments ask for JSON, although they could not be parsed.

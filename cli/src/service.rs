@@ -38,6 +38,8 @@ use crate::run::{attend, terminal};
 
 pub(crate) use self::change::has_final_backup;
 pub(crate) use self::client::run as run_client;
+pub(crate) use self::transfer::write_out;
+pub(crate) use self::tunnel::explain_forwarding;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServiceVerb {
@@ -92,6 +94,9 @@ pub(crate) enum ServiceVerb {
     ///
     /// The bucket's secret key is asked for.
     Store(store::StoreArguments),
+    /// Connect standard input and output to a database; started for a port that SSH forwards.
+    #[command(hide = true)]
+    Connect(ServiceTarget),
     /// Run the client of a service inside an application; started by `pm service`.
     #[command(hide = true)]
     Client(client::ClientArguments),
@@ -107,7 +112,7 @@ pub(crate) struct ServiceTarget {
 }
 
 /// The path of `pm` for processes of applications.
-const PM: &str = "/run/paasmaker/pm";
+pub(crate) const PM: &str = "/run/paasmaker/pm";
 
 pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> Result<(), CommandError> {
     match verb {
@@ -115,6 +120,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> Result<(
         ServiceVerb::Show(target) => list::show(connection, target).await,
         ServiceVerb::Shell(target) => copy::shell(connection, target).await,
         ServiceVerb::Tunnel(arguments) => tunnel::run(connection, arguments).await,
+        ServiceVerb::Connect(target) => enter(connection, target, ClientTask::Connect).await,
         ServiceVerb::Export(target) => {
             if io::stdout().is_terminal() {
                 let why = "the data would fill the terminal: redirect it to a file with `>`";
@@ -172,10 +178,11 @@ async fn enter_with(
     let doing = match task {
         ClientTask::Export => "export",
         ClientTask::Import => "import into",
+        ClientTask::Connect => "connect to",
         _ => "open the shell of",
     };
     let mut request = RunRequest {
-        keeps_output: task == ClientTask::Export,
+        keeps_output: matches!(task, ClientTask::Export | ClientTask::Connect),
         terminal: terminal().filter(|_| task == ClientTask::Shell),
         ..request(target, task)
     };

@@ -1,6 +1,7 @@
 //! The source of a deployment: a directory, an archive, or a repository, which is fetched first.
 
 mod credentials;
+mod input;
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
@@ -169,7 +170,7 @@ pub(crate) struct RemoteRevision<'a> {
 const MERCURIAL: &str = "hg+";
 
 /// True for `https://…`, `ssh://…` and `git@host:path`. A directory may have any other name.
-fn is_repository(text: &str) -> bool {
+pub(crate) fn is_repository(text: &str) -> bool {
     let text = text.strip_prefix(MERCURIAL).unwrap_or(text);
     let is_address = ["https://", "http://", "ssh://", "git://", "file://"]
         .iter()

@@ -120,7 +120,7 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Result<
             view.name,
             view.role,
             place(view),
-            connection.url
+ connection.first_url()
         )
     })
 }

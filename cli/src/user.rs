@@ -1,6 +1,7 @@
 //! `pm user`: manages users and their roles.
 
 mod invite;
+mod key;
 mod provider;
 mod role;
 
@@ -29,6 +30,9 @@ pub(crate) enum UserVerb {
     },
     /// Give a role to a person or to a group of the provider, or take it away.
     Role(role::RoleArguments),
+    /// Manage the keys with which users run `pm` over SSH.
+    #[command(subcommand)]
+    Key(key::KeyVerb),
     /// List the groups of the provider that have roles.
     Groups,
     /// Remove a person, and log them out everywhere.
@@ -64,6 +68,7 @@ pub(crate) async fn run(connection: &Connection, verb: &UserVerb) -> Result<(), 
             connection.output.result(&person, describe)
         }
         UserVerb::Role(arguments) => role::run(connection, arguments).await,
+        UserVerb::Key(verb) => key::run(connection, verb).await,
         UserVerb::Groups => groups(connection).await,
         UserVerb::Remove {
             name,

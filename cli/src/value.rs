@@ -97,6 +97,9 @@ pub(crate) fn node(text: &str) -> Result<NodeArgument, String> {
     }
 }
 
+/// The path that means standard input or output.
+pub(crate) const STANDARD_STREAM: &str = "-";
+
 /// A file or directory. Expands `~/`: a shell leaves it alone in `--data-dir=~/pm`, and `paasmaker.yml` has no shell.
 pub(crate) fn path() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new()

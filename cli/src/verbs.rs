@@ -15,9 +15,9 @@ use crate::error::CommandError;
 use crate::output::Output;
 use crate::{
     access, agent, audit, cert, cluster, completions, console, cron, delete, deploy, dev, domain,
-    env, git, init, job, keep, log_drain, login, logs, man_pages, node, notify, offer, promote,
-    release, repository, restart, rollback, route, run, runtime, scale, service, status, token,
-    top, user, validate, version, what_if, why, workspace,
+    env, git, init, job, keep, log_drain, login, logs, machine, man_pages, node, notify, offer,
+    promote, release, repository, restart, rollback, route, run, runtime, scale, service, status,
+    token, top, up, user, validate, version, what_if, why, workspace,
 };
 
 /// Output and exit codes, explained once in `pm --help`.
@@ -29,7 +29,7 @@ following work that continues in the cluster.";
 
 /// Paasmaker: deploy and run applications on your own machines.
 #[derive(Debug, Parser)]
-#[command(name = "pm", version, after_help = AFTER_HELP, propagate_version = false)]
+#[command(name = "pm", version = ::agent::VERSION, after_help = AFTER_HELP, propagate_version = false)]
 pub(crate) struct Arguments {
     #[command(flatten)]
     pub(crate) global: GlobalArguments,
@@ -53,6 +53,8 @@ impl Arguments {
 pub(crate) enum Verb {
     /// Run a development cluster on this machine, in the foreground.
     Dev(dev::DevArguments),
+    /// Install a cluster on servers over SSH, or on this one, and log in to it.
+    Up(up::UpArguments),
     /// Run this machine as a node of a cluster, in the foreground.
     ///
     /// Let a supervisor such as systemd keep it running.
@@ -167,6 +169,9 @@ pub(crate) enum Verb {
     /// Write a manual page for each verb, for packages.
     #[command(hide = true)]
     ManPages(man_pages::ManPagesArguments),
+    /// Carry out a step of `pm up` or `pm cluster upgrade` on this machine.
+    #[command(hide = true)]
+    Machine,
 }
 
 /// Runs a verb.
@@ -175,6 +180,8 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> Result<(), CommandEr
     let output = Output::new(global.format);
     match verb {
         Verb::Dev(verb) => dev::run(&verb, global),
+        Verb::Up(verb) => wait(up::run(&verb, global)),
+        Verb::Machine => wait(machine::run(global)),
         Verb::Agent(verb) => agent::run(*verb, output),
         Verb::Login(verb) => wait(login::run(&verb, global)),
         Verb::Logout => connected(global, &(), async |cluster, ()| login::end(cluster).await),
@@ -223,6 +230,9 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> Result<(), CommandEr
         Verb::Cluster(cluster::ClusterVerb::Recover(verb)) => {
             wait(cluster::recover::run(&verb, output))
         }
+        Verb::Cluster(cluster::ClusterVerb::Upgrade(verb)) => {
+            connected(global, &verb, up::upgrade::run)
+        }
         Verb::Cluster(verb) => connected(global, &verb, cluster::run),
         Verb::WhatIf(verb) => connected(global, &verb, what_if::run),
         Verb::Node(verb) => connected(global, &verb, node::run),
@@ -232,7 +242,7 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> Result<(), CommandEr
 }
 
 /// Runs a verb that talks to the cluster. After a success, the login learns the URLs of all pacemakers.
-fn connected<T>(
+pub(crate) fn connected<T>(
     global: &GlobalArguments,
     arguments: &T,
     verb: impl AsyncFnOnce(&Connection, &T) -> Result<(), CommandError>,

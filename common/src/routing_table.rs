@@ -27,6 +27,9 @@ pub struct RoutingTable {
     /// The hostname at which routers forward users to the API, unless an application uses it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub api: Option<String>,
+    /// The same under the cluster's former hostnames.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_apis: Vec<String>,
 }
 
 /// Where to send the requests for a hostname.

@@ -13,8 +13,10 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::post;
 use axum::{Json, Router};
 use bytes::Bytes;
-use common::api::runs::HEART_RUN;
+use common::api::runs::{HEART_RUN, HeartRun};
 use common::api::{PROBLEM_CONTENT_TYPE, Problem};
+
+use common::api::ssh_keys::SESSION_VERB;
 use common::frames::{FrameKind, Frames};
 use futures_util::future::ready;
 use futures_util::{StreamExt as _, stream};
@@ -30,6 +32,8 @@ use crate::one_off;
 struct Runs {
     executor: Executor,
     places: Arc<Semaphore>,
+    /// The places for SSH sessions, which must not keep backups and deployments from running.
+    sessions: Arc<Semaphore>,
 }
 
 /// The heart's routes.
@@ -37,6 +41,7 @@ pub(crate) fn routes(executor: &Executor, token_hashes: Vec<String>) -> Router {
     let runs = Runs {
         executor: executor.clone(),
         places: one_off::places(),
+        sessions: one_off::places(),
     };
     Router::new()
         .route(HEART_RUN.path, post(run))
@@ -63,23 +68,12 @@ async fn authorize(State(gate): State<Gate>, request: Request, next: Next) -> Re
 
 /// Runs a one-off command, which the first frame describes.
 async fn run(State(runs): State<Arc<Runs>>, body: Body) -> Response {
-    let Ok(permit) = Arc::clone(&runs.places).try_acquire_owned() else {
-        return problem(
-            StatusCode::TOO_MANY_REQUESTS,
-            "too_many_runs",
-            "Too many commands are running on this node.",
-            &format!(
-                "{} commands are running on this node, which is the limit: wait until one has ended",
-                one_off::RUNS_MAX
-            ),
-        );
-    };
     let pieces = body
         .into_data_stream()
         .take_while(|piece| ready(piece.is_ok()));
     let mut pieces = pieces.filter_map(|piece| ready(piece.ok())).boxed();
     let mut frames = Frames::default();
-    let begin = loop {
+    let begin: Option<HeartRun> = loop {
         match frames.next_frame() {
             Ok(Some((FrameKind::Begin, content))) => break serde_json::from_slice(&content).ok(),
             Ok(None) => match pieces.next().await {
@@ -95,6 +89,23 @@ async fn run(State(runs): State<Arc<Runs>>, body: Body) -> Response {
             "run_invalid",
             "The request is invalid.",
             "running a command: the first frame must describe the command",
+        );
+    };
+    let is_session = begin.is_delegated && begin.command.iter().any(|word| word == SESSION_VERB);
+    let places = if is_session {
+        &runs.sessions
+    } else {
+        &runs.places
+    };
+    let Ok(permit) = Arc::clone(places).try_acquire_owned() else {
+        return problem(
+            StatusCode::TOO_MANY_REQUESTS,
+            "too_many_runs",
+            "Too many commands are running on this node.",
+            &format!(
+                "{} commands are running on this node, which is the limit: wait until one has ended",
+                one_off::RUNS_MAX
+            ),
         );
     };
     let rest = stream::iter([Bytes::from(frames.into_rest())]).chain(pieces);

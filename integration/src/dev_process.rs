@@ -150,6 +150,9 @@ impl DevProcess {
             let https = addresses.and_then(|addresses| addresses.https.as_deref());
             command.args(["--tls", "--https-port", &port(https)]);
         }
+        if let Some(port) = self.options.ssh_port {
+            command.args(["--ssh-port", &port.to_string()]);
+        }
         if let Some(directory) = &self.options.deploy {
             command.arg("--deploy").arg(directory);
         }

@@ -15,6 +15,8 @@ use crate::patience::eventually;
 
 /// How long an answer may take before the request counts as failed.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+/// The time between two new connections, so that closed ones do not use up the ports.
+const RECONNECT_INTERVAL: Duration = Duration::from_millis(5);
 /// How many failures are recorded in full.
 const FAILURES_KEPT: usize = 20;
 
@@ -28,6 +30,7 @@ pub struct Load {
 
 #[derive(Debug, Default)]
 struct Shared {
+    reconnects: bool,
     answered: AtomicU64,
     tally: Mutex<Tally>,
 }
@@ -49,7 +52,21 @@ impl Load {
     /// Sends GET `/` for `host` on this many connections, each as fast as it is answered.
     #[must_use]
     pub fn start(router: SocketAddr, host: &str, connections: usize) -> Self {
-        let shared = Arc::new(Shared::default());
+        Self::start_with(Shared::default(), router, host, connections)
+    }
+
+    /// The same with a new connection for each request, at most every few milliseconds.
+    #[must_use]
+    pub fn start_without_keep_alive(router: SocketAddr, host: &str) -> Self {
+        let shared = Shared {
+            reconnects: true,
+            ..Shared::default()
+        };
+        Self::start_with(shared, router, host, 1)
+    }
+
+    fn start_with(shared: Shared, router: SocketAddr, host: &str, connections: usize) -> Self {
+        let shared = Arc::new(shared);
         let stop = CancellationToken::new();
         let mut tasks = JoinSet::new();
         for _ in 0..connections {
@@ -113,7 +130,11 @@ impl Tally {
 
 async fn one(router: SocketAddr, host: String, shared: Arc<Shared>, stop: CancellationToken) {
     let mut connection: Option<Connection> = None;
+    let mut pace = tokio::time::interval(RECONNECT_INTERVAL);
     while !stop.is_cancelled() {
+        if shared.reconnects {
+            pace.tick().await;
+        }
         let request = async {
             let mut open = match connection.take() {
                 Some(open) => open,
@@ -125,7 +146,7 @@ async fn one(router: SocketAddr, host: String, shared: Arc<Shared>, stop: Cancel
         let failure = match tokio::time::timeout(ANSWER_LIMIT, request).await {
             Ok(Ok((open, answer))) if answer.status == 200 => {
                 shared.answered.fetch_add(1, Ordering::Relaxed);
-                if answer.header("connection") != Some("close") {
+                if answer.header("connection") != Some("close") && !shared.reconnects {
                     connection = Some(open);
                 }
                 let mut tally = shared.tally.lock().unwrap_or_else(PoisonError::into_inner);

@@ -39,7 +39,7 @@ pub(crate) use self::fetch::{FetchError, Fetches};
 pub(crate) use self::growing::AppendError;
 pub use self::job_logs::JOB_LOG_MAX_BYTES;
 pub(crate) use self::job_logs::{Chunk, ForwardOutcome, JobLogs, ShareError};
-pub(crate) use self::packages::Packages;
+pub(crate) use self::packages::{Packages, package_path};
 use self::packages::{SWEEP_INTERVAL, SeenPackages, UnusedPackages};
 pub(crate) use self::push::PushError;
 pub(crate) use self::whole::{Incoming, ReceiveError, UploadProgress};

@@ -10,7 +10,7 @@
 //! log's time may be ahead of it.
 
 mod acme;
-mod dns;
+pub(crate) mod dns;
 mod hostname;
 mod http;
 mod limits;

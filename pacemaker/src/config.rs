@@ -6,10 +6,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use common::digest::Digest;
-use common::id::{HOSTNAME_MAX_BYTES, HostPattern};
+use common::id::HostPattern;
 use common::node::NodeDescription;
 use common::public_url::RouterPorts;
 use pacemaker_client::tls::Tls;
+use pacemaker_core::cluster::CLUSTER_HOSTNAME_MAX_BYTES;
 use pacemaker_core::command::JoinTokenRecord;
 
 use crate::authority::Authority;
@@ -25,8 +26,6 @@ pub(crate) const TOKEN_MAX_CHARACTERS: usize = 512;
 const DEFAULT_ROUTER_PORT: u16 = 4253;
 /// The longest node key, in characters.
 const NODE_KEY_MAX_CHARACTERS: usize = 128;
-/// A generated hostname has version, type, application and workspace before the cluster's.
-const CLUSTER_HOSTNAME_MAX_BYTES: usize = HOSTNAME_MAX_BYTES / 2;
 
 /// The configuration of a pacemaker, which is checked before anything listens.
 #[derive(Clone)]
@@ -64,6 +63,10 @@ pub struct Config {
     pub node_token: String,
     /// The cluster's time limits. Only used at the first start.
     pub settings: ClusterSettings,
+    /// The address on which users run `pm` over SSH, if any.
+    pub ssh: Option<SocketAddr>,
+    /// The version of this program, as `pm --version` prints it.
+    pub version: &'static str,
     /// The clock for crons; only tests change it.
     pub wall_clock: WallClock,
     /// Where the process kills itself; only for tests.
@@ -124,6 +127,8 @@ impl Config {
             administrator_token: String::new(),
             node_token: String::new(),
             settings: ClusterSettings::default(),
+            ssh: None,
+            version: env!("CARGO_PKG_VERSION"),
             wall_clock: WallClock::system(),
             crash_at: None,
         }

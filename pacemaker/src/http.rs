@@ -11,9 +11,11 @@ mod certificates;
 mod changes;
 mod clocks;
 mod cluster;
+mod cluster_backups;
 mod crons;
 mod deployments;
 mod disks;
+mod dns;
 mod domains;
 mod endpoint;
 mod error;
@@ -49,6 +51,7 @@ mod second_factor;
 mod services;
 mod sessions;
 mod settings;
+mod ssh_keys;
 mod statistics;
 mod table;
 mod tokens;
@@ -90,6 +93,7 @@ use tower_http::trace::TraceLayer;
 
 use crate::authority::Authority;
 use crate::blobs::{CronLogs, JobLogs, Packages};
+use crate::cluster_backup::BackupWriter;
 use crate::http::authentication::Gate;
 use crate::http::authentication::Guesses;
 pub(crate) use crate::http::authentication::{Attempts, TokenUses};
@@ -216,6 +220,16 @@ impl Api {
             replica: Arc::clone(&self.replica),
             sealer: Arc::clone(&self.one_offs.sealer),
         }
+    }
+
+    /// Writes backups of the cluster; none without certificates, because there is no cluster to restore.
+    pub(crate) fn backup_writer(&self) -> Option<BackupWriter> {
+        Some(BackupWriter {
+            proposer: self.proposer.clone(),
+            replica: Arc::clone(&self.replica),
+            packages: self.packages.clone(),
+            authority: self.authority.clone()?,
+        })
     }
 
     /// Fails while the leader cannot reach this pacemaker, whose state then stays behind.

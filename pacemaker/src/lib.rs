@@ -20,6 +20,7 @@
 //! | membership | nodes that are pacemakers | changes of the Raft group, while leading |
 //! | beginning (`founding`) | the state as a leader knows it | readiness; the founder's first commands |
 //! | HTTP (`http`) | requests | proposals, answers, packages and job logs on disk |
+//! | SSH (`ssh`) | connections of users | sessions of `pm` on hearts |
 //! | supervision ([`Running::finished`]) | shutdown, a failure of Raft | the role's end |
 //!
 //! Raft, the connections between pacemakers and `watch_peers` run on a separate thread, `raft`, so that heartbeats
@@ -33,10 +34,12 @@
 //! that was acknowledged.
 
 mod authority;
+mod aws;
 mod backups;
 mod blobs;
 mod certificates;
 mod clock;
+mod cluster_backup;
 mod config;
 mod crash_point;
 mod crons;
@@ -67,6 +70,7 @@ mod scraper;
 mod sealing;
 mod services;
 mod spreading;
+mod ssh;
 mod start;
 mod statistics;
 mod task;
@@ -81,6 +85,7 @@ pub use pacemaker_core::records::cluster::ClusterSettings;
 
 pub use crate::authority::{Authority, AuthorityError};
 pub use crate::blobs::JOB_LOG_MAX_BYTES;
+pub use crate::cluster_backup::{BackupError, ClusterBackup};
 pub use crate::config::{ClusterIdentity, Config, ConfigError, token_hash};
 pub use crate::crash_point::CrashPoint;
 pub use crate::error::Error;

@@ -77,7 +77,7 @@ impl Passwords {
 }
 
 /// Keyboards encode the same letter in different ways.
-fn same_everywhere(password: &Secret) -> String {
+pub(crate) fn same_everywhere(password: &Secret) -> String {
     ComposingNormalizerBorrowed::new_nfkc()
         .normalize(password.reveal())
         .into_owned()

@@ -6,6 +6,7 @@
 //! After a `Fatal` (a failed disk, a panic in `apply`), openraft has stopped for good. Then [`Proposer::failed`]
 //! resolves, the role ends with an error, and the process is expected to end within a second.
 
+mod backup;
 mod disk_space;
 mod election;
 mod group;
@@ -37,6 +38,7 @@ use openraft::errors::{InitializeError, RaftError};
 use openraft::{Config, SnapshotPolicy};
 use tokio_util::task::TaskTracker;
 
+pub(crate) use self::backup::StateCopy;
 use self::disk_space::DiskSpace;
 pub(crate) use self::group::CAUGHT_UP_ENTRIES;
 pub(crate) use self::inbound::{AppendStream, SnapshotReceiver};
@@ -73,6 +75,8 @@ const QUORUM_LOSS_SILENCE_MS: u64 = 2 * ELECTION_MAX_MS;
 const WAITING_REQUESTS: u64 = 4_096;
 /// The log's directory in the data directory.
 const LOG_DIRECTORY: &str = "raft";
+/// The snapshots' directory in the data directory.
+const SNAPSHOT_DIRECTORY: &str = "snapshots";
 /// The log of earlier versions of `pm`, which this one cannot read.
 const LOG_OF_FORMAT_1: &str = "raft.redb";
 
@@ -190,7 +194,7 @@ fn open(
     metrics: &Metrics,
 ) -> Result<(LogStore, StateMachine), OpenError> {
     let log = open_log(directory, metrics).map_err(|error| OpenError::Log(error.into()))?;
-    let path = directory.join("snapshots");
+    let path = directory.join(SNAPSHOT_DIRECTORY);
     let snapshots = |source| OpenError::Snapshots {
         path: path.clone(),
         source,

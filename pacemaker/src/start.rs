@@ -22,6 +22,7 @@ use crate::backups::{
 };
 use crate::blobs::{Blobs, CronLogs, Packages};
 use crate::certificates::CertificateKeeper;
+use crate::cluster_backup::ScheduledBackups;
 use crate::config::Config;
 use crate::crash_point::Crash;
 use crate::crons::{self, CronParts};
@@ -47,7 +48,7 @@ use crate::sealing::Sealer;
 use crate::services::ServiceDuty;
 use crate::spreading::Spreading;
 use crate::statistics::Rounds;
-use crate::{scraper, thread};
+use crate::{scraper, ssh, thread};
 
 /// How long handing over the leadership waits for cron requests that are recorded but not sent: an instance accepts
 /// its connection within a few milliseconds.
@@ -202,6 +203,7 @@ async fn start_with(
     let sent = crons_sent.clone().drop_guard();
     tasks.spawn(crons::run(cron_parts, stop.clone(), sent));
     tasks.spawn(members.run(stop.clone()));
+    tasks.spawn(ssh::serve(config.ssh, api.one_offs.clone(), stop.clone()));
     let running = group.spawn(&mut tasks, proposer, &stop);
     tasks.spawn(blobs.run(Arc::clone(replica), proposer.clone(), stop.clone()));
     let beginning = tokio::spawn(begin(config, Arc::clone(&api), stop.clone()));
@@ -243,6 +245,10 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
     tasks.spawn(duties.clone().run(Recoveries(backups.clone())));
     tasks.spawn(duties.clone().run(Discards(backups.clone())));
     tasks.spawn(duties.clone().run(TestRestores(backups.clone())));
+    if let Some(writer) = api.backup_writer() {
+        let keeper = backups.clone();
+        tasks.spawn(duties.clone().run(ScheduledBackups { writer, keeper }));
+    }
     tasks.spawn(duties.clone().run(BackupSchedule(backups)));
     tasks.spawn(
         duties
@@ -299,6 +305,7 @@ fn members(
         StatusSource {
             data_dir: config.data_dir.clone(),
             tls: config.tls.clone(),
+            version: config.version,
             machines: Arc::new(MachineChecker::new(nodes.clone())),
         },
     )

@@ -73,9 +73,23 @@ impl OneOffs {
     /// Starts a task on a node that is not among `tried`.
     pub(crate) async fn run_task_except(
         &self,
-        mut tried: Vec<NodeId>,
+        tried: Vec<NodeId>,
         task: DelegatedTask,
         input: impl Stream<Item = Bytes> + Send + 'static,
+    ) -> Result<RunningTask, NotRun> {
+        let pieces = input.map(|piece| frame(FrameKind::Input, &piece));
+        let end = stream::once(async { frame(FrameKind::InputEnd, &[]) });
+        self.run_adjusted(tried, task, |_| {}, pieces.chain(end))
+            .await
+    }
+
+    /// Starts a task whose input already consists of frames, after `adjust` has changed what the heart is told.
+    pub(crate) async fn run_adjusted(
+        &self,
+        mut tried: Vec<NodeId>,
+        task: DelegatedTask,
+        adjust: impl Fn(&mut HeartRun),
+        input: impl Stream<Item = Vec<u8>> + Send + 'static,
     ) -> Result<RunningTask, NotRun> {
         // The input is only taken once a node has accepted the task.
         let input = Arc::new(Mutex::new(Some(input)));
@@ -88,7 +102,9 @@ impl OneOffs {
                 Ok(drawn) => drawn,
                 Err(rejection) => return Err(refusal.unwrap_or(NotRun::Refused(rejection))),
             };
-            let begin = beginning(&self.told(&task, assigned))?;
+            let mut run = self.told(&task, assigned);
+            adjust(&mut run);
+            let begin = beginning(&run)?;
             let over = CancellationToken::new();
             let until_over = over.clone().drop_guard();
             let (accept, accepted) = oneshot::channel();
@@ -98,11 +114,9 @@ impl OneOffs {
                 take(&taken)
             });
             let pieces = pieces.filter_map(std::future::ready).flatten();
-            let pieces = pieces.map(|piece| frame(FrameKind::Input, &piece));
-            let end = stream::once(async { frame(FrameKind::InputEnd, &[]) });
             // The task is stopped when its input ends.
             let rest = stream::once(over.cancelled_owned()).filter_map(|()| async { None });
-            let all = stream::once(async { begin }).chain(pieces).chain(end);
+            let all = stream::once(async { begin }).chain(pieces);
             let all = all.chain(rest).map(Ok::<_, io::Error>);
             match self.begin(node, Body::wrap_stream(all)).await {
                 Ok(answer) => {

@@ -68,5 +68,6 @@ fn table(backend: SocketAddr, hostnames: u64) -> Result<RoutingTable, Box<dyn Er
         generation: Generation(1),
         routes,
         api: None,
+        former_apis: Vec::new(),
     })
 }

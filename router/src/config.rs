@@ -50,6 +50,8 @@ pub struct Config {
     pub listen: SocketAddr,
     /// The public address for HTTPS; port 0 picks a free port. `None` turns TLS off.
     pub https: Option<SocketAddr>,
+    /// The process that holds the listeners of the previous router, with the connections that wait there.
+    pub listeners_of: Option<u32>,
     /// The number of worker threads; 0 means one per core.
     pub workers: usize,
     /// The client of the cluster's API. While the cluster is unreachable, the router uses the last table.
@@ -94,6 +96,7 @@ impl Config {
             data_dir,
             listen: SocketAddr::from((Ipv4Addr::UNSPECIFIED, DEFAULT_PORT)),
             https: None,
+            listeners_of: None,
             workers: 0,
             client,
             token_hashes: Vec::new(),

@@ -131,9 +131,9 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         true => AccessLog::open(&config.data_dir).map(|(log, writer)| (Some(log), Some(writer)))?,
         false => (None, None),
     };
-    let (http, address) = bind(config.listen, workers)?;
+    let (http, address) = bind(config.listen, &config)?;
     let (https, https_address) = match config.https {
-        Some(address) => bind(address, workers).map(|(bound, at)| (bound, Some(at)))?,
+        Some(address) => bind(address, &config).map(|(bound, at)| (bound, Some(at)))?,
         None => (Vec::new(), None),
     };
     let shared = Arc::new(Shared {
@@ -203,9 +203,14 @@ fn load_certificates(config: &Config) -> (Arc<Tls>, CertificateFile) {
 /// Binds a listener for each worker.
 fn bind(
     address: SocketAddr,
-    workers: usize,
+    config: &Config,
 ) -> Result<(Vec<std::net::TcpListener>, SocketAddr), Error> {
-    listen::bind(address, workers).map_err(|source| Error::Listen { address, source })
+    let workers = config.worker_count();
+    match config.listeners_of {
+        Some(process) => listen::take_over(process, address, workers),
+        None => listen::bind(address, workers),
+    }
+    .map_err(|source| Error::Listen { address, source })
 }
 
 /// Starts the tasks that follow the cluster's state and report to it.

@@ -116,7 +116,8 @@ impl Tables {
         let is_newer = self.with_registry(|registry| {
             let current = self.current.load();
             // After an upgrade, a pacemaker may add the API's hostname to a table of the same generation.
-            let has_new_api = table.generation == current.generation && table.api != current.api;
+            let has_new_api = table.generation == current.generation
+                && (&table.api, &table.former_apis) != (&current.api, &current.former_apis);
             if table.generation <= current.generation && !has_new_api {
                 return false;
             }

@@ -25,6 +25,8 @@ pub struct Settings {
     pub router_port: u16,
     /// The router's port for HTTPS, with certificates that the cluster signs itself; 0 picks a free one.
     pub https_port: Option<u16>,
+    /// The port for SSH, if it is served.
+    pub ssh_port: Option<u16>,
     /// The ports for instances.
     pub instance_ports: PortRange,
     /// The suffix of all generated hostnames; fixed by the first start in a data directory.

@@ -35,7 +35,10 @@ const FEWER_ROLES: [&[Role]; 6] = [
 ];
 
 /// Joins the cluster of the join token `text`, and saves what the cluster returns.
-pub(crate) async fn run(
+///
+/// # Errors
+/// If the token is refused, or no pacemaker responds.
+pub async fn run(
     directory: &NodeDirectory,
     text: &str,
     settings: &NodeSettings,

@@ -18,6 +18,7 @@ mod clock;
 pub mod dev;
 mod directory;
 mod error;
+pub mod handover;
 mod http;
 mod join;
 mod membership;
@@ -26,6 +27,7 @@ mod node_directory;
 mod plan;
 pub mod process;
 mod renewal;
+mod restore;
 mod roles;
 mod run;
 mod secret;
@@ -40,9 +42,13 @@ pub use clock::now;
 pub use directory::LockedDirectory;
 pub use error::{Error, Reason};
 pub use http::Port;
+pub use join::run as join;
 pub use node::RunningNode;
-pub use node_directory::{InitialSettings, NodeAddresses, NodeDirectory, NodeRecord, running_node};
+pub use node_directory::{
+    InitialSettings, NodeAddresses, NodeDirectory, NodeRecord, running_node, stored_node,
+};
 pub use plan::NodePlan;
+pub use restore::restore;
 pub use roles::Roles;
 pub use run::run;
 pub use secret::random_text;
@@ -50,3 +56,6 @@ pub use settings::{
     DEFAULT_API_PORT, DefaultLimit, Endpoint, HostDirectory, NodeSettings, NodeTag, PortRange,
     UserRange,
 };
+
+/// The version of this program, from `build.rs`.
+pub const VERSION: &str = env!("PM_VERSION");

@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use crate::address_watcher::AddressWatcher;
 use crate::clock::{ClockDifference, now};
 use crate::error::{Error, Reason};
+use crate::handover;
 use crate::http::{Machine, Port, api_proxy};
 use crate::membership::{Membership, sign_own};
 use crate::node_directory::{InitialSettings, NodeAddresses, NodeDirectory, PACEMAKERS_FILE};
@@ -171,6 +172,7 @@ impl Start<'_> {
         config.cluster.clone_from(&self.identity.cluster);
         config.listen = self.plan.router;
         config.https = self.plan.https;
+        config.listeners_of = handover::holder(self.directory.path());
         config.trusted_clients = self.plan.trusted_clients.clone();
         config.access_log = self.plan.access_log;
         config.drain_limit = ROUTER_DRAIN_LIMIT;
@@ -219,6 +221,8 @@ impl Start<'_> {
             // Nodes use certificates here, so this token is random and never given out.
             node_token: random_text()?,
             settings: founding.settings,
+            ssh: self.plan.ssh,
+            version: crate::VERSION,
             wall_clock: pacemaker::WallClock::system(),
             crash_at: None,
         };

@@ -7,6 +7,7 @@
 //!   pacemakers.json       the last known addresses of the pacemakers
 //!   founding.json         on the first node until its pacemaker has started the cluster
 //!   addresses.json        the addresses of API and router; written at each start, removed when stale
+//!   handover              while an upgrade restarts the agent: the process that keeps the router's ports open
 //!   tls/                  node.pem, node.key, ca.pem; on pacemakers ca.key
 //!   pm.log                the log of the roles
 //!   pacemaker/ heart/ router/   one per role, used only by that role
@@ -147,6 +148,23 @@ pub fn running_node(path: &Path) -> Result<(NodeIdentity, NodeAddresses), Error>
         )
     };
     Ok((identity.ok_or_else(nobody)?, addresses))
+}
+
+/// The identity and record of this machine's node, whether or not its agent is running; none before it has joined.
+///
+/// # Errors
+/// If its files are damaged, or this user may not read them.
+pub fn stored_node(path: &Path) -> Result<Option<(NodeIdentity, NodeRecord)>, Error> {
+    let doing = || format!("read the data directory {}", path.display());
+    let identity = NodeIdentity::load(&path.join("tls"));
+    let identity = identity.map_err(|error| Error::new(doing(), Reason::DamagedIdentity(error)))?;
+    let Some(identity) = identity else {
+        return Ok(None);
+    };
+    let text = fs::read(path.join(NODE_FILE)).map_err(|error| Error::new(doing(), error))?;
+    let record = serde_json::from_slice(&text);
+    let record = record.map_err(|error| Error::new(doing(), Reason::Damaged(error)))?;
+    Ok(Some((identity, record)))
 }
 
 impl NodeDirectory {

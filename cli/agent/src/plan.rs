@@ -25,13 +25,15 @@ pub struct NodePlan {
     /// The addresses at which others reach the node.
     pub(crate) whereabouts: AdvertisedAddresses,
     /// The address to listen on.
-    pub(crate) listen: SocketAddr,
+    pub listen: SocketAddr,
     /// The ports for instances.
-    pub(crate) instance_ports: PortRange,
+    pub instance_ports: PortRange,
     /// The address for the router.
-    pub(crate) router: SocketAddr,
+    pub router: SocketAddr,
     /// The address for the router's HTTPS, if enabled.
-    pub(crate) https: Option<SocketAddr>,
+    pub https: Option<SocketAddr>,
+    /// The address for SSH, if enabled.
+    pub ssh: Option<SocketAddr>,
     /// The networks whose forwarding headers the router trusts.
     pub(crate) trusted_clients: Vec<Network>,
     /// Whether the router logs each request.
@@ -83,7 +85,7 @@ impl NodePlan {
             said.advertise
                 .get_or_insert_with(|| whereabouts.advertise.clone());
         }
-        let router_address = settings.router_address.unwrap_or(all);
+        let public = |port| SocketAddr::new(settings.router_address.unwrap_or(all), port);
         let name = settings.name.unwrap_or_else(machine_name);
         short("name", &name)?;
         if let Some(zone) = &settings.zone {
@@ -100,13 +102,9 @@ impl NodePlan {
             instance_ports: settings
                 .instance_ports
                 .unwrap_or(PortRange(heart::config::DEFAULT_PORTS)),
-            router: SocketAddr::new(
-                router_address,
-                settings.router_port.unwrap_or(router::DEFAULT_PORT),
-            ),
-            https: settings
-                .router_https_port
-                .map(|port| SocketAddr::new(router_address, port)),
+            router: public(settings.router_port.unwrap_or(router::DEFAULT_PORT)),
+            https: settings.router_https_port.map(public),
+            ssh: settings.ssh_port.map(public),
             trusted_clients: networks(settings.trusted_clients.unwrap_or_default())?,
             access_log: settings.access_log.unwrap_or(true),
             sandboxes,

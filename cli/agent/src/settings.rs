@@ -64,6 +64,9 @@ pub struct NodeSettings {
     /// The address of the router's ports; by default all.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub router_address: Option<IpAddr>,
+    /// The public port on which a pacemaker serves SSH; by default none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ssh_port: Option<u16>,
     /// The networks whose X-Forwarded headers the router trusts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trusted_clients: Option<Vec<String>>,
@@ -117,6 +120,7 @@ impl NodeSettings {
             router_port: self.router_port.or(other.router_port),
             router_https_port: self.router_https_port.or(other.router_https_port),
             router_address: self.router_address.or(other.router_address),
+            ssh_port: self.ssh_port.or(other.ssh_port),
             trusted_clients: self.trusted_clients.or(other.trusted_clients),
             access_log: self.access_log.or(other.access_log),
             isolation: self.isolation.or(other.isolation),

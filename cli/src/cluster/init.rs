@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 
 use agent::{InitialSettings, NodeDirectory, NodePlan, NodeSettings, now, random_text};
-use clap::Args;
+use clap::{Args, FromArgMatches as _};
 use common::digest::Digest;
 use common::id::{HostPattern, NodeId};
 use common::join_token::JoinToken;
@@ -39,7 +39,7 @@ pub(crate) struct InitArguments {
     configuration: ConfigurationArguments,
     #[command(flatten)]
     settings: NodeArguments,
-    /// The domain that generated hostnames end with; cannot be changed later.
+    /// The domain that generated hostnames end with.
     ///
     /// It needs a wildcard DNS record that leads to the routers.
     #[arg(long, value_name = "HOSTNAME", default_value = "localhost")]
@@ -91,9 +91,28 @@ struct InitOutput {
 }
 
 pub(crate) fn run(arguments: &InitArguments, output: Output) -> Result<(), CommandError> {
+    let (made, directory) = create(arguments, NodeSettings::from(arguments.settings.clone()))?;
+    output.result(&made, |made| human(made, &directory, arguments.no_login))
+}
+
+/// Creates a cluster with the default flags, and neither logs in nor prints anything.
+pub(crate) fn create_with_defaults(
+    hostname: &str,
+    given: NodeSettings,
+) -> Result<(), CommandError> {
+    let arguments = InitArguments::augment_args(clap::Command::new("init"))
+        .try_get_matches_from(["init", "--no-login", "--hostname", hostname])
+        .and_then(|matches| InitArguments::from_arg_matches(&matches))
+        .map_err(|error| CommandError::new(code::USAGE, DOING, error.to_string()))?;
+    create(&arguments, given).map(drop)
+}
+
+fn create(
+    arguments: &InitArguments,
+    given: NodeSettings,
+) -> Result<(InitOutput, NodeDirectory), CommandError> {
     let hostname = checked_hostname(&arguments.hostname)?;
     refuse_a_short_ttl(arguments.node_ttl.0)?;
-    let given = NodeSettings::from(arguments.settings.clone());
     let settings = configuration::settings(&arguments.configuration, given.clone())?;
     let directory = NodeDirectory::lock(&configuration::data_directory(&settings))?;
     refuse_a_node(&directory)?;
@@ -135,7 +154,7 @@ pub(crate) fn run(arguments: &InitArguments, output: Output) -> Result<(), Comma
         administrator_token,
         join: JoinCommand::new(token.to_string(), expires, &arguments.token_roles),
     };
-    output.result(&made, |made| human(made, &directory, arguments.no_login))
+    Ok((made, directory))
 }
 
 /// The plan of the first machine, which is a pacemaker.
@@ -243,7 +262,8 @@ fn checked_hostname(hostname: &str) -> Result<String, CommandError> {
     .next("--hostname is the domain that generated hostnames end with, such as apps.example.com"))
 }
 
-fn log_in(api: &str, token: &str, authority: &str) -> Result<(), CommandError> {
+/// Makes a new cluster the current one.
+pub(crate) fn log_in(api: &str, token: &str, authority: &str) -> Result<(), CommandError> {
     let mut logins = Logins::load()?;
     let login = Login::new(token.to_owned(), Some(authority.to_owned()));
     let before = logins.choose(api, Some(login));

@@ -70,6 +70,9 @@ pub(crate) struct NodeArguments {
     /// The address that the router listens on [default: 0.0.0.0].
     #[arg(long, env = "PM_ROUTER_ADDRESS", value_name = "IP", value_parser = value::address)]
     pub(crate) router_address: Option<IpAddr>,
+    /// The public port on which users run `pm` over SSH, if this node is a pacemaker [default: no SSH].
+    #[arg(long, env = "PM_SSH_PORT", value_name = "PORT", value_parser = value::port)]
+    pub(crate) ssh_port: Option<u16>,
     /// Networks whose X-Forwarded headers the router trusts, such as a load balancer's [default: none].
     #[arg(
         long,
@@ -101,6 +104,7 @@ impl From<NodeArguments> for NodeSettings {
             router_port: typed.router_port,
             router_https_port: typed.router_https_port,
             router_address: typed.router_address,
+            ssh_port: typed.ssh_port,
             trusted_clients: typed.trusted_clients,
             access_log: typed.access_log,
             ..Self::from(typed.sandboxes)

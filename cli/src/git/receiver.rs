@@ -42,6 +42,9 @@ pub(crate) struct AnswerArguments {
     /// Only report which commit is current.
     #[arg(long)]
     advertise: bool,
+    /// Receive the whole push in one process, as over SSH.
+    #[arg(long)]
+    stateful: bool,
 }
 
 /// Variables for the hook: the repository with the commits, its application, and the only branch to deploy.
@@ -120,9 +123,12 @@ pub(super) async fn answer(
     let application = &arguments.application;
     let doing = format!("receive a push for `{application}`");
     let cache = std::env::var_os(CACHE).map(|cache| PathBuf::from(cache).join("push/objects"));
-    let options: &[&str] = match arguments.advertise {
-        true => &["--stateless-rpc", "--advertise-refs"],
-        false => &["--stateless-rpc"],
+    let options: &[&str] = match arguments {
+        AnswerArguments { stateful: true, .. } => &[],
+        AnswerArguments {
+            advertise: true, ..
+        } => &["--stateless-rpc", "--advertise-refs"],
+        AnswerArguments { .. } => &["--stateless-rpc"],
     };
     let push = Push {
         application,

@@ -69,7 +69,7 @@ impl Secrets {
     }
 
     /// Reads a new password, twice if it is typed, because it is not visible.
-    pub(super) fn choose(&mut self, what: &str) -> Result<Secret, CommandError> {
+    pub(crate) fn choose(&mut self, what: &str) -> Result<Secret, CommandError> {
         let first = self.ask(what)?;
         if io::stdin().is_terminal() && self.ask("Repeat it")? != first {
             let why = "the two passwords are different";

@@ -102,7 +102,7 @@ pub(super) async fn export(
 }
 
 /// Writes a pacemaker's response to standard output.
-pub(super) async fn write_out(
+pub(crate) async fn write_out(
     connection: &Connection,
     content: impl Stream<Item = Result<Bytes, pacemaker_client::Error>>,
     doing: &str,

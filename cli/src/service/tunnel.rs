@@ -16,7 +16,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::io::ReaderStream;
 
 use super::client::ClientTask;
-use super::{ServiceTarget, request};
+use super::{ServiceTarget, find, request};
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::progress::write_stderr;
@@ -32,6 +32,9 @@ pub(crate) struct TunnelArguments {
     port: Option<u16>,
 }
 
+/// The local port that is suggested for SSH. It is not that of any database, which the user may be running too.
+const FORWARDED_PORT: u16 = 15_000;
+
 /// Listens until the process is stopped.
 pub(super) async fn run(
     connection: &Connection,
@@ -42,12 +45,9 @@ pub(super) async fn run(
     let failed = |why: String| CommandError::new(code::FAILED, &doing, why);
     let application = connection.application(&target.application).await?;
     let client = &connection.client;
-    let mut url = Vec::new();
-    let asked = request(target, ClientTask::Url);
-    converse(client, application.id, asked, stream::empty(), &mut url)
+    let url = url_of(client, application.id, target)
         .await
         .map_err(failed)?;
-    let url = String::from_utf8_lossy(&url).trim().to_owned();
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port.unwrap_or_default())).await;
     let listener = listener.map_err(|error| failed(error.to_string()))?;
     let address = listener
@@ -72,6 +72,42 @@ pub(super) async fn run(
             }
         });
     }
+}
+
+/// Prints the option of `ssh` that opens the tunnel, because a session cannot listen on the user's machine.
+pub(crate) async fn explain_forwarding(
+    connection: &Connection,
+    arguments: &TunnelArguments,
+) -> Result<(), CommandError> {
+    let doing = format!(
+        "open a tunnel to a database of `{}`",
+        arguments.target.application
+    );
+    let (application, service) = find(connection, &arguments.target, &doing).await?;
+    let url = url_of(&connection.client, application.id, &arguments.target).await;
+    let url = url.map_err(|why| CommandError::new(code::FAILED, doing, why))?;
+    let port = arguments.port.unwrap_or(FORWARDED_PORT);
+    let url = at(&url, &format!("127.0.0.1:{port}"));
+    let forward = format!(
+        "{port}:{}.{}.{}:1",
+        service.name, application.name, application.workspace
+    );
+    let result = serde_json::json!({ "url": url, "forward": forward });
+    connection.output.result(&result, |_| {
+        format!("Run `ssh` with the options `-N -L {forward}` instead of a command, and connect to:\n{url}")
+    })
+}
+
+/// The URL with which the application connects to a service.
+async fn url_of(
+    client: &Client,
+    application: ApplicationId,
+    target: &ServiceTarget,
+) -> Result<String, String> {
+    let mut url = Vec::new();
+    let asked = request(target, ClientTask::Url);
+    converse(client, application, asked, stream::empty(), &mut url).await?;
+    Ok(String::from_utf8_lossy(&url).trim().to_owned())
 }
 
 async fn lead(

@@ -19,7 +19,10 @@ pub(super) async fn upload(
     path: &Path,
 ) -> Result<u64, CommandError> {
     let doing = format!("upload {}", path.display());
-    let file = File::open(path).map_err(|error| CommandError::file(&doing, &error))?;
+    let content = match path == Path::new(crate::value::STANDARD_STREAM) {
+        true => stream_of(std::io::stdin()),
+        false => stream_of(File::open(path).map_err(|error| CommandError::file(&doing, &error))?),
+    };
     if path.is_dir() {
         let why = "it is a directory: pack its files with `tar czf`";
         return Err(CommandError::new(code::USAGE, doing, why));
@@ -27,9 +30,7 @@ pub(super) async fn upload(
     connection.progress.spin(&format!("{doing} …"));
     let names = (application.id, service.name.clone());
     let uploading = async {
-        let response = connection
-            .client
-            .stream(&UPLOAD, names, Some(stream_of(file)));
+        let response = connection.client.stream(&UPLOAD, names, Some(content));
         response.await?.try_collect::<Vec<Bytes>>().await
     };
     let response = uploading.await.map_err(connection.failed(&doing))?;

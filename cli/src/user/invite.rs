@@ -74,7 +74,11 @@ pub(super) async fn run(
     let person = asked.await.map_err(connection.failed(doing))?;
     let authority = Logins::load()?
         .get(&connection.url)
-        .and_then(|login| fingerprint(login.authority.as_ref()?).ok());
+        .and_then(|login| login.authority.clone());
+    // An SSH session has no login.
+    let authority = authority
+        .or_else(|| std::env::var("PM_CA").ok())
+        .and_then(|text| fingerprint(&text).ok());
     let known_by = authority.map_or_else(String::new, |one| format!(" --fingerprint {one}"));
     let invited = InviteOutput { invitation, person };
     connection.output.result(&invited, |InviteOutput { invitation, person }| {
@@ -85,7 +89,7 @@ pub(super) async fn run(
         };
         format!(
             "{invitation}\n\nSend this invitation to `{name}`. It works once, and expires {end}. To choose a password with it:\n  pm login {}{known_by} --invitation\n{roles}",
-            connection.url
+ connection.first_url()
         )
     })
 }

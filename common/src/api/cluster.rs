@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Access, AnyJson, Endpoint, Json, NoQuery, Text};
-use crate::id::{Generation, NodeId};
+use crate::id::{Generation, HostPattern, NodeId};
 use crate::node::Role;
 use crate::protocol::ProtocolVersion;
 use crate::time::{Span, Timestamp};
@@ -51,6 +51,22 @@ pub const REMOVE_MEMBER: Endpoint<NodeId, NoQuery, (), ()> = Endpoint::delete(
 .key(false)
 .answers(204);
 
+/// Change the cluster's hostname.
+pub const SET_HOSTNAME: Endpoint<HostPattern, NoQuery, (), ()> = Endpoint::put(
+    "/v1/cluster/hostnames/{hostname}",
+    "change the cluster's hostname",
+    "Generate hostnames under this one from now on; those under former ones keep working",
+)
+.answers(204);
+
+/// Stop serving the names under a former hostname.
+pub const FORGET_HOSTNAME: Endpoint<HostPattern, NoQuery, (), ()> = Endpoint::delete(
+    "/v1/cluster/hostnames/{hostname}",
+    "forget the former hostname",
+    "Stop serving the names that were generated under a former hostname of the cluster",
+)
+.answers(204);
+
 /// Create a token that lets one node join.
 pub const CREATE_JOIN_TOKEN: Endpoint<(), NoQuery, Json<CreateJoinToken>, Json<JoinTokenCreated>> =
     Endpoint::post(
@@ -77,6 +93,9 @@ pub struct ClusterView {
     pub id: String,
     /// The suffix of every generated hostname.
     pub hostname: String,
+    /// Earlier suffixes, whose hostnames still work.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_hostnames: Vec<String>,
     /// The node of the leader, if known.
     pub leader: Option<NodeId>,
     /// The Raft term.

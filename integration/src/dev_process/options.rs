@@ -22,6 +22,8 @@ pub struct DevOptions {
     pub program: Option<PathBuf>,
     /// Also serve HTTPS.
     pub https: bool,
+    /// Also serve SSH, on this port.
+    pub ssh_port: Option<u16>,
     /// Hostnames of the cluster and its applications that resolve to this machine. The test must run as root.
     pub hosts: Vec<String>,
     /// A directory that the cluster sees as `/usr/lib/postgresql`; not together with `hosts`. The test must run as root.

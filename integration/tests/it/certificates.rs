@@ -2,6 +2,7 @@
 
 mod authority;
 mod browser;
+mod dns;
 
 use std::net::SocketAddr;
 use std::path::Path;

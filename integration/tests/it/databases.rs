@@ -1,7 +1,7 @@
 //! Databases of applications, on servers that an administrator offers and on those of the cluster.
 
 pub(crate) mod backups;
-mod bucket;
+pub(crate) mod bucket;
 mod dumps;
 mod dying;
 mod extensions;

@@ -13,6 +13,8 @@ mod cluster;
 #[cfg(test)]
 mod cluster_admin;
 #[cfg(test)]
+mod cluster_up;
+#[cfg(test)]
 mod console;
 #[cfg(test)]
 mod contract;
@@ -82,6 +84,8 @@ mod runs;
 mod settings;
 #[cfg(test)]
 mod sources;
+#[cfg(test)]
+mod ssh;
 #[cfg(test)]
 mod stability;
 #[cfg(test)]

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::process::Stdio;
 
-use anyhow::Result;
-use integration::{DevProcess, TestApp};
+use anyhow::{Context as _, Result};
+use integration::{DevProcess, PmOutput, TestApp, patience};
+use tokio::process::Command;
 
 /// Types `pm deploy` and expects it to succeed.
 pub(crate) async fn deploy(dev: &DevProcess, application: &TestApp) -> Result<()> {
@@ -68,4 +70,16 @@ pub(crate) fn write_certificate(directory: &Path) -> Result<()> {
     std::fs::write(directory.join("certificate.pem"), made.cert.pem())?;
     std::fs::write(directory.join("key.pem"), made.signing_key.serialize_pem())?;
     Ok(())
+}
+
+/// Runs a command line as a user types it, in `directory`. `command` is `bash`, or starts it with further arguments.
+pub(crate) async fn typed(mut command: Command, directory: &Path, line: &str) -> Result<PmOutput> {
+    command
+        .args(["-euo", "pipefail", "-c", line])
+        .current_dir(directory);
+    let output = command.stdin(Stdio::null()).kill_on_drop(true).output();
+    let output = tokio::time::timeout(patience() * 3, output).await;
+    Ok(output
+        .with_context(|| format!("`{line}` does not end"))??
+        .into())
 }

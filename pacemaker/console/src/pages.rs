@@ -12,6 +12,7 @@ mod manual;
 mod people;
 mod provider;
 mod second_factor;
+mod ssh_keys;
 mod storage;
 
 use std::sync::Arc;
@@ -35,6 +36,7 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
         storage::routes(),
         account::routes(),
         second_factor::routes(),
+        ssh_keys::routes(),
         manual::routes(),
     ]
     .into_iter()

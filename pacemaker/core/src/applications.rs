@@ -8,7 +8,7 @@
 mod addresses;
 mod auto_rollback;
 mod checks;
-mod claims;
+pub(crate) mod claims;
 mod data;
 pub(crate) mod delete;
 pub(crate) mod deploy;

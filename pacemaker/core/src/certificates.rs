@@ -11,5 +11,6 @@ pub(crate) mod authority;
 mod due;
 pub(crate) mod keep;
 mod view;
+pub(crate) mod zones;
 
 pub use self::due::DueCertificate;

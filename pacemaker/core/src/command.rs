@@ -54,6 +54,9 @@ commands! {
     applications::versions { StartVersion, StopVersion, PromoteVersion, DeregisterVersion, Rollback }
     certificates::authority { SetAuthority, NoteAccount }
     certificates::keep { KeepCertificate, RemoveCertificate, NoteCertificateFailure }
+    certificates::zones { SetDnsZone }
+    cluster::backups { OrderClusterBackup, EndClusterBackups, NoteClusterBackup, NoteClusterDownload }
+    cluster::hostname { SetHostname, ForgetHostname }
     cluster::initialize { InitializeCluster }
     cluster::protocol { #[serde(rename = "AdoptRelease")] AdoptProtocol }
     cluster::quota { LimitWorkspace }
@@ -79,6 +82,7 @@ commands! {
     people::persons { InvitePerson, RemovePerson, SetRole, SetProvider }
     people::second_factor { SetSecondFactor }
     people::sessions { LogIn, LogOut }
+    people::ssh_keys { AddSshKey, RemoveSshKey }
     people::tokens { CreateToken, RevokeToken, NoteTokenUse }
     releases::change { ChangeSettings }
     services { RecordServices }

@@ -18,6 +18,14 @@ pub const GROUPS_MAX: usize = 1_000;
 pub const GRANTS_MAX: usize = 100;
 /// Sessions of one user. Beyond that, the one that was not used for the longest time ends.
 pub const SESSIONS_PER_PERSON_MAX: usize = 20;
+/// SSH keys of one user: one for each computer, with room to spare.
+pub const SSH_KEYS_PER_PERSON_MAX: usize = 20;
+/// DNS zones with a provider: more domains than a small company has wildcards for.
+pub const DNS_ZONES_MAX: usize = 200;
+/// Former hostnames of the cluster. Each one adds a route and a certificate to every application.
+pub const FORMER_HOSTNAMES_MAX: usize = 3;
+/// Backups of the cluster in the bucket. Each one contains all packages.
+pub const CLUSTER_BACKUPS_KEPT: usize = 7;
 /// Entries in the audit log: several months of a small company.
 pub const CHANGES_MAX: usize = 5_000;
 /// Removed nodes that may come back with their data: more than a cluster loses before someone looks at them.

@@ -8,6 +8,7 @@ mod rights;
 mod scope;
 pub(crate) mod second_factor;
 pub(crate) mod sessions;
+pub(crate) mod ssh_keys;
 pub(crate) mod tokens;
 
 pub use self::holder::Holder;

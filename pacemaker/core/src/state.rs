@@ -24,7 +24,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::records::applications::{Application, PackageRecord};
 use crate::records::backups::{Buckets, FinalBackup};
 use crate::records::certificates::Certificates;
-use crate::records::cluster::{Cluster, ClusterSettings, Counters, TokenRole};
+use crate::records::cluster::{Cluster, ClusterBackups, ClusterSettings, Counters, TokenRole};
 use crate::records::crons::{CronIndex, CronRun, Shortages};
 use crate::records::instances::Instance;
 use crate::records::jobs::JobRecord;
@@ -132,6 +132,9 @@ pub struct State {
     /// Where backups are kept.
     #[serde(default, skip_serializing_if = "Buckets::are_none")]
     pub(crate) buckets: Buckets,
+    /// The backups of the cluster itself.
+    #[serde(default, skip_serializing_if = "ClusterBackups::are_none")]
+    pub(crate) cluster_backups: ClusterBackups,
     /// The backups of deleted services, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) final_backups: Vec<FinalBackup>,

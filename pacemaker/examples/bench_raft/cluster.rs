@@ -63,6 +63,8 @@ pub(crate) async fn node(arguments: &[String]) -> Fallible<()> {
             ..ClusterSettings::default()
         },
         wall_clock: WallClock::system(),
+        ssh: None,
+        version: env!("CARGO_PKG_VERSION"),
         crash_at: None,
     };
     pacemaker::run(config, listener, CancellationToken::new()).await?;

@@ -97,7 +97,7 @@ impl Store {
     }
 
     /// Uploads a stream as it arrives.
-    pub(super) async fn write(
+    pub(crate) async fn write(
         &self,
         key: &str,
         mut bytes: impl Stream<Item = io::Result<Bytes>> + Unpin,

@@ -83,7 +83,7 @@ impl BackupKeeper {
     }
 
     /// Opens a known bucket.
-    pub(super) fn open(&self, number: u32) -> io::Result<Store> {
+    pub(crate) fn open(&self, number: u32) -> io::Result<Store> {
         open(&self.one_offs, number)
     }
 

@@ -118,7 +118,7 @@ impl BackupKeeper {
     }
 
     /// Deletes the objects of deleted backups, as recorded in the state. Other objects in a bucket stay.
-    pub(super) async fn sweep(self) {
+    pub(crate) async fn sweep(self) {
         let abandoned = self.one_offs.replica.read(State::abandoned_objects);
         for (number, keys) in abandoned {
             if let Err(error) = self.delete(number, keys).await {

@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ use tokio::time::Instant;
 use super::disk::blocking;
 use super::fetch::Fetches;
 use super::push::Pushes;
-use super::whole::{ReferencedFile, Store, StoredFiles};
+use super::whole::{ReferencedFile, Store, StoredFiles, whole_in};
 use crate::metrics::Metrics;
 use crate::peers::{Pacemakers, REPLICA_PACKAGES};
 use crate::raft::Proposer;
@@ -56,6 +56,11 @@ fn named(state: &State) -> Box<dyn Iterator<Item = ReferencedFile<'_>> + '_> {
         size: record.size,
         since: record.committed,
     }))
+}
+
+/// The path of a package in a pacemaker's directory.
+pub(crate) fn package_path(directory: &Path, digest: &Digest) -> PathBuf {
+    whole_in(&directory.join(KIND.directory), digest)
 }
 
 /// The packages on this disk, and their transfers from and to the peers; clones share their state.

@@ -412,13 +412,18 @@ impl Store {
     }
 
     fn whole(&self, digest: &Digest) -> PathBuf {
-        let (shard, _) = digest.as_str().split_at(2);
-        self.inner.directory.join(shard).join(digest.as_str())
+        whole_in(&self.inner.directory, digest)
     }
 
     fn partial(&self, digest: &Digest) -> PathBuf {
         self.inner.directory.join(PARTIAL).join(digest.as_str())
     }
+}
+
+/// The path of a complete file in the directory of its kind.
+pub(super) fn whole_in(directory: &Path, digest: &Digest) -> PathBuf {
+    let (shard, _) = digest.as_str().split_at(2);
+    directory.join(shard).join(digest.as_str())
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 //! Routers answer its challenges over HTTP on their own, with the account's thumbprint; for wildcards, it checks the
 //! DNS.
 
-use std::path::Path;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -15,7 +14,7 @@ use instant_acme::{
 };
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 
-use super::dns::Record;
+use super::dns::{DnsEditor, Record};
 use super::http::Http;
 use super::pem::{self, PemError, Read};
 use pacemaker_core::records::certificates::Acme;
@@ -125,12 +124,12 @@ pub(super) async fn create_account(
     Ok((serde_json::to_string(&credentials)?, thumbprint))
 }
 
-/// Gets a certificate for one hostname or wildcard.
+/// Gets a certificate for one hostname, or with `dns` for a wildcard.
 pub(super) async fn obtain(
     acme: &Acme,
     credentials: &Secret,
     name: &str,
-    dns: &Path,
+    dns: Option<&DnsEditor>,
 ) -> Result<Read, AcmeError> {
     let credentials: AccountCredentials = serde_json::from_str(credentials.reveal())?;
     let builder = Account::builder_with_http(Box::new(Http::new(acme.roots.as_deref())?));
@@ -142,8 +141,8 @@ pub(super) async fn obtain(
         Ok(()) => order.poll_ready(&PATIENCE).await.map_err(AcmeError::from),
         Err(error) => Err(error),
     };
-    if let Some(record) = record {
-        record.remove().await;
+    if let Some((dns, record)) = dns.zip(record) {
+        dns.remove(&record).await;
     }
     if looked? != OrderStatus::Ready {
         return Err(refusal(&mut order).await?);
@@ -161,7 +160,7 @@ pub(super) async fn obtain(
 async fn show(
     order: &mut Order,
     name: &str,
-    dns: &Path,
+    dns: Option<&DnsEditor>,
     record: &mut Option<Record>,
 ) -> Result<(), AcmeError> {
     let wildcard = name.strip_prefix("*.");
@@ -177,9 +176,10 @@ async fn show(
         }
         let challenge = authorization.challenge(kind.clone());
         let mut challenge = challenge.ok_or(AcmeError::NoChallenge(where_))?;
-        if let Some(domain) = wildcard {
+        if let Some((dns, domain)) = dns.zip(wildcard) {
             let value = challenge.key_authorization().dns_value();
-            *record = Some(Record::add(dns, domain, &value).await?);
+            dns.add(record.insert(Record::challenge(domain, &value)))
+                .await?;
         }
         challenge.set_ready().await?;
     }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::path::Path;
 use std::time::Duration;
 
 use common::secret::Secret;
@@ -13,10 +12,11 @@ use pacemaker_core::certificates::DueCertificate;
 use pacemaker_core::command::{Command, KeepCertificate, NoteCertificateFailure};
 use tokio::time::timeout;
 
+use super::dns::DnsEditor;
 use super::lookup::{LookupResult, Resolution, look};
 use super::pem::Read;
 use super::sealed::{KEY, known};
-use super::{ACCOUNT, CertificateKeeper, acme, dns, limits, own};
+use super::{ACCOUNT, CertificateKeeper, acme, limits, own};
 use pacemaker_core::records::certificates::{Acme, Authority, OwnAuthority};
 
 /// The pauses after each refusal, in minutes. Not a `Backoff`: doubling from a minute would exceed the five failures of
@@ -128,7 +128,7 @@ impl CertificateKeeper {
     async fn way(&self, acme: &Acme, name: &str) -> DnsStatus {
         if name.starts_with("*.") {
             // For wildcards, it checks the DNS.
-            let missing = dns::missing(&dns_program(&self.one_offs.programs));
+            let missing = DnsEditor::of(name, &self.one_offs).err();
             return missing.map_or(DnsStatus::Open, DnsStatus::Closed);
         }
         let (found, routers) = self.look(name, acme.port).await;
@@ -277,8 +277,11 @@ impl CertificateKeeper {
             account.ok_or_else(|| "the cluster has no account at the authority".to_owned())?;
         let opened = self.one_offs.sealer.open(ACCOUNT, &account.credentials.0);
         let credentials = Secret::new(opened.map_err(|error| error.to_string())?);
-        let dns = dns_program(&self.one_offs.programs);
-        let signed = acme::obtain(acme, &credentials, name, &dns).await;
+        let dns = name
+            .starts_with("*.")
+            .then(|| DnsEditor::of(name, &self.one_offs));
+        let dns = dns.transpose()?;
+        let signed = acme::obtain(acme, &credentials, name, dns.as_ref()).await;
         signed.map_err(|error| IssueFailure {
             why: error_chain(&error),
             reason: match &error {
@@ -314,11 +317,6 @@ fn pause_after(failures: u32, left: Option<Span>) -> Span {
     let place = usize::try_from(failures).unwrap_or(usize::MAX);
     let usual = Span::seconds(60 * PAUSES[place.min(PAUSES.len() - 1)]);
     left.map_or(usual, |left| usual.min(Span(left.0 / 8).max(PAUSE_LEAST)))
-}
-
-/// The administrator's program that creates DNS records, which is next to the directory of those for services.
-fn dns_program(services: &Path) -> Box<Path> {
-    services.with_file_name("dns").into()
 }
 
 #[cfg(test)]

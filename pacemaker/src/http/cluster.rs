@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::routing::get;
-use common::api::cluster::{DOCUMENT, PEER, READY, REMOVE_MEMBER, STATUS, VIEW};
+use common::api::cluster::{
+    DOCUMENT, FORGET_HOSTNAME, PEER, READY, REMOVE_MEMBER, SET_HOSTNAME, STATUS, VIEW,
+};
 use common::api::{ClusterStatus, ClusterView};
-use common::id::NodeId;
+use common::id::{HostPattern, NodeId};
 use http::StatusCode;
 use pacemaker_client::tls::wall_clock;
-use pacemaker_core::command::{Command, NoteMemberRemoved};
+use pacemaker_core::command::{Command, ForgetHostname, NoteMemberRemoved, SetHostname};
 use pacemaker_core::sightings::Sightings;
 
 use crate::http::endpoint::{Call, Route, raw, typed};
@@ -25,6 +27,8 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed(&VIEW, view),
         typed(&STATUS, status),
         typed(&REMOVE_MEMBER, remove_member),
+        typed(&SET_HOSTNAME, set_hostname),
+        typed(&FORGET_HOSTNAME, forget_hostname),
     ]
 }
 
@@ -61,12 +65,13 @@ async fn view(api: Arc<Api>, _: Call) -> ApiResult<ClusterView> {
         Ok(ClusterView {
             id: id.to_owned(),
             hostname: hostname.to_owned(),
+            former_hostnames: state.former_hostnames().map(str::to_owned).collect(),
             leader: status
                 .leader
                 .and_then(|leader| node_of(&api, state, leader)),
             term: status.term,
             applied,
-            release: env!("CARGO_PKG_VERSION").to_owned(),
+            release: api.members.version().to_owned(),
         })
     })
 }
@@ -92,6 +97,18 @@ async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
         problems.extend(state.problems_of_channels());
     });
     Ok(status)
+}
+
+async fn set_hostname(api: Arc<Api>, call: Call<HostPattern>) -> ApiResult<()> {
+    let hostname = call.path;
+    let command = Command::SetHostname(SetHostname { hostname });
+    api.propose(call.key.once(command)).await.map(drop)
+}
+
+async fn forget_hostname(api: Arc<Api>, call: Call<HostPattern>) -> ApiResult<()> {
+    let hostname = call.path;
+    let command = Command::ForgetHostname(ForgetHostname { hostname });
+    api.propose(call.key.once(command)).await.map(drop)
 }
 
 async fn remove_member(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<()> {

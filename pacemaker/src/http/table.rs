@@ -2,17 +2,18 @@
 
 use crate::http::endpoint::Route;
 use crate::http::{
-    account, applications, backups, buckets, certificates, changes, clocks, cluster, crons, disks,
-    domains, git, hostnames, imports, jobs, join, keep, log_drains, log_search, moves, nodes,
-    notifications, offers, packages, people, recovery, replicas, reports, repositories, routes,
-    runs, runtimes, second_factor, services, sessions, settings, statistics, tokens, upgrades,
-    user_tokens, why, workspaces,
+    account, applications, backups, buckets, certificates, changes, clocks, cluster,
+    cluster_backups, crons, disks, dns, domains, git, hostnames, imports, jobs, join, keep,
+    log_drains, log_search, moves, nodes, notifications, offers, packages, people, recovery,
+    replicas, reports, repositories, routes, runs, runtimes, second_factor, services, sessions,
+    settings, ssh_keys, statistics, tokens, upgrades, user_tokens, why, workspaces,
 };
 
 /// All endpoints.
 pub(crate) fn endpoints() -> Vec<Route> {
     let resources = [
         cluster::endpoints,
+        cluster_backups::endpoints,
         workspaces::endpoints,
         why::endpoints,
         routes::endpoints,
@@ -25,6 +26,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         log_drains::endpoints,
         git::endpoints,
         hostnames::endpoints,
+        dns::endpoints,
         jobs::endpoints,
         log_search::endpoints,
         nodes::endpoints,
@@ -42,6 +44,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         sessions::endpoints,
         account::endpoints,
         second_factor::endpoints,
+        ssh_keys::endpoints,
         services::endpoints,
         backups::endpoints,
         imports::endpoints,

@@ -29,6 +29,8 @@ pub(crate) struct StatusSource {
     pub(crate) data_dir: PathBuf,
     /// Its certificate, when it has one.
     pub(crate) tls: Option<Tls>,
+    /// The version of its program.
+    pub(crate) version: &'static str,
     /// Checks the machines of all nodes.
     pub(crate) machines: Arc<MachineChecker>,
 }
@@ -183,6 +185,11 @@ impl Members {
         answers.into_iter().flatten().collect()
     }
 
+    /// The version of this pacemaker's program.
+    pub(crate) fn version(&self) -> &'static str {
+        self.source.version
+    }
+
     /// The status of this pacemaker.
     pub(crate) fn own_status(&self) -> MemberStatus {
         let packages = self.source.data_dir.join("packages");
@@ -191,7 +198,7 @@ impl Members {
             applied: self.replica.applied(),
             disk_available: free_bytes(&self.source.data_dir),
             certificate_expires: self.source.tls.as_ref().map(Tls::expires),
-            release: env!("CARGO_PKG_VERSION").to_owned(),
+            release: self.source.version.to_owned(),
             clock: Some(wall_clock()),
             differing_clocks: self.clocks.differing(),
             leads_in: Some(self.proposer.status().term)

@@ -14,7 +14,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use common::time::Timestamp;
+use common::time::{Span, Timestamp};
 use futures_util::stream;
 use openraft::RaftLogReader as _;
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
@@ -33,6 +33,13 @@ const LEAP: u64 = 1_000_000_000;
 /// How many entries to skip for each millisecond since the last change; there are fewer terms. So if the same backup
 /// is used a second time, the result is newer than the first, and than everything that followed from it.
 const ENTRIES_A_MILLISECOND: u64 = 10;
+
+/// The first entry of a new group: far beyond `last`, the term `voted`, and all that can have followed while `passed`.
+pub(super) fn leap(last: LogId, voted: u64, passed: Span) -> LogId {
+    let term = voted.max(last.committed_leader_id().term) + LEAP + passed.0;
+    let left_out = LEAP + ENTRIES_A_MILLISECOND * passed.0;
+    LogId::new(LeaderId { term }, last.index() + left_out)
+}
 
 /// A pacemaker that is not running, with everything that is on its disk.
 #[derive(Debug)]
@@ -146,9 +153,8 @@ impl Survivor {
         let passed = now.since(self.as_of());
         let voted = self.log.read_vote().await?;
         let term = voted.map_or(0, |vote| vote.leader_id.term);
-        let term = term.max(self.last.committed_leader_id().term) + LEAP + passed.0;
-        let left_out = LEAP + ENTRIES_A_MILLISECOND * passed.0;
-        let begin = LogId::new(LeaderId { term }, self.last.index() + left_out);
+        let begin = leap(self.last, term, passed);
+        let term = begin.committed_leader_id().term;
         let vote = Vote::new_committed(term, self.member);
         self.log.save_vote(&vote).await?;
         let (member, mut machine) = (self.member, self.machine);

@@ -138,6 +138,8 @@ pub(crate) fn config(directory: &Path) -> Config {
         node_token: NODE.to_owned(),
         settings: ClusterSettings::default(),
         wall_clock: WallClock::system(),
+        ssh: None,
+        version: env!("CARGO_PKG_VERSION"),
         crash_at: None,
     }
 }

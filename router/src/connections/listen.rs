@@ -55,6 +55,23 @@ pub(crate) fn bind(
     Ok((listeners, address))
 }
 
+/// Takes over the listeners on `address` that a process holds, and binds those that are missing.
+pub(crate) fn take_over(
+    process: u32,
+    address: SocketAddr,
+    count: usize,
+) -> io::Result<(Vec<TcpListener>, SocketAddr)> {
+    let mut listeners = host::listeners_of(process, |local| local == address)?;
+    if listeners.is_empty() {
+        return bind(address, count);
+    }
+    listeners.truncate(count);
+    while listeners.len() < count {
+        listeners.push(listener(address)?);
+    }
+    Ok((listeners, address))
+}
+
 /// Fails if another process listens on this address: with `SO_REUSEPORT` alone, the two would share the clients.
 fn refuse_taken(address: SocketAddr) -> io::Result<()> {
     let socket = Socket::new(

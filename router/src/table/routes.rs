@@ -54,6 +54,8 @@ pub(crate) struct CompiledTable {
     pub(crate) backends: Box<[Arc<Backend>]>,
     /// The API's hostname.
     pub(crate) api: Option<String>,
+    /// The API's names under former hostnames of the cluster.
+    pub(crate) former_apis: Vec<String>,
     /// At least one route redirects to HTTPS.
     redirects: bool,
 }
@@ -180,6 +182,7 @@ impl Registry {
             wildcards: HashMap::new(),
             backends: Box::default(),
             api: table.api.clone(),
+            former_apis: table.former_apis.clone(),
             redirects: table.routes.values().any(|route| route.https.redirect),
         };
         let mut statistics = HashMap::new();
@@ -190,10 +193,9 @@ impl Registry {
                 None => compiled.exact.insert(pattern.as_str().into(), route),
             };
         }
-        let api_proxy = table.api.as_ref().zip(self.api_proxy.clone());
-        if let Some((host, api_proxy)) =
-            api_proxy.filter(|(host, _)| !table.routes.contains_key(*host))
-        {
+        let apis = table.api.iter().chain(&table.former_apis);
+        let apis = apis.filter(|host| !table.routes.contains_key(*host));
+        for (host, api_proxy) in apis.zip(self.api_proxy.clone().iter().cycle()) {
             let mut route = self.compile_route(&to_api(api_proxy.address), &mut statistics);
             route.proxy_secret = HeaderValue::from_str(api_proxy.secret.reveal()).ok();
             compiled.exact.insert(host.as_str().into(), Arc::new(route));
@@ -368,6 +370,7 @@ mod tests {
                 .map(|(pattern, route)| ((*pattern).to_owned(), route.clone()))
                 .collect(),
             api: None,
+            former_apis: Vec::new(),
         }
     }
 

@@ -186,6 +186,7 @@ pub(crate) fn table(generation: Generation, routes: &[(&str, Route)]) -> Routing
             .map(|(pattern, route)| ((*pattern).to_owned(), route.clone()))
             .collect(),
         api: None,
+        former_apis: Vec::new(),
     }
 }
 

@@ -187,6 +187,11 @@ impl Start<'_> {
             administrator_token: self.secrets.administrator_token.clone(),
             node_token: self.secrets.node_token.clone(),
             settings,
+            ssh: self
+                .settings
+                .ssh_port
+                .map(|port| SocketAddr::new(self.api.ip(), port)),
+            version: crate::VERSION,
             ..pacemaker::Config::alone(self.data.role("pacemaker"), self.api)
         };
         self.starter.pacemaker(config).await

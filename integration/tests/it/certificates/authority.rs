@@ -50,6 +50,15 @@ impl Authority {
 
     /// One that looks for hostnames at the cluster's router.
     pub(super) async fn start(cluster: &DevProcess, life_seconds: u64) -> Result<Self> {
+        Self::start_with(cluster, life_seconds, None).await
+    }
+
+    /// The same, but it may ask the name server on another port instead of its own.
+    pub(super) async fn start_with(
+        cluster: &DevProcess,
+        life_seconds: u64,
+        name_server: Option<u16>,
+    ) -> Result<Self> {
         let directory = tempfile::tempdir()?;
         let place = directory.path();
         let made = Command::new("sh")
@@ -83,7 +92,7 @@ impl Authority {
             ("-tlsalpn01", String::new()),
         ];
         let names = names.iter().flat_map(|(flag, value)| [*flag, value]);
-        let server = format!("127.0.0.1:{dns}");
+        let server = format!("127.0.0.1:{}", name_server.unwrap_or(dns));
         let pebble = ["-config", "config.json", "-dnsserver", &server];
         let processes = [
             run(place, "pebble-challtestsrv", &names.collect::<Vec<_>>())?,
@@ -133,7 +142,7 @@ fn first(ports: &PortRange) -> [u16; 4] {
     [first, first + 1, first + 2, first + 3]
 }
 
-fn run(place: &Path, program: &str, arguments: &[&str]) -> Result<Child> {
+pub(super) fn run(place: &Path, program: &str, arguments: &[&str]) -> Result<Child> {
     let log = fs::File::create(place.join(program))?;
     let child = Command::new(program)
         .args(arguments)

@@ -49,6 +49,11 @@ await tell(modules, pictures, async (open) => {
   await press(page, "End all other sessions");
   await other.getByRole("heading", { name: "Sign in" }).waitFor();
 
+  const key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcH <b>laptop</b>";
+  await page.getByLabel("Public key").fill(key);
+  await press(page, "Add key");
+  await page.getByRole("rowheader", { name: "<b>laptop</b>" }).waitFor();
+
   // The manual needs no sign-in.
   await other.getByRole("link", { name: "Manual" }).click();
   assert.equal(await other.locator(":target").textContent(), "Signing in");

@@ -1,7 +1,7 @@
 //! Backups in a bucket: of a server that speaks S3 and keeps objects as files.
 
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow};
@@ -17,16 +17,21 @@ use tokio::net::TcpListener;
 use super::read;
 use crate::support::deploy;
 
-const ACCESS_KEY: &str = "keeper";
-const SECRET: &str = "it's the keeper's";
+pub(crate) const ACCESS_KEY: &str = "keeper";
+pub(crate) const SECRET: &str = "it's the keeper's";
 
 /// Serves the directories in a directory as buckets, until the test ends.
 async fn serve(root: &Path) -> Result<SocketAddr> {
+    serve_at(root, Ipv4Addr::LOCALHOST).await
+}
+
+/// The same at another address of this machine.
+pub(crate) async fn serve_at(root: &Path, address: Ipv4Addr) -> Result<SocketAddr> {
     let files = FileSystem::new(root).map_err(|error| anyhow!("{error:?}"))?;
     let mut service = S3ServiceBuilder::new(files);
     service.set_auth(SimpleAuth::from_single(ACCESS_KEY, SECRET));
     let service = service.build();
-    let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
+    let listener = TcpListener::bind((address, 0)).await?;
     let address = listener.local_addr()?;
     tokio::spawn(async move {
         while let Ok((visitor, _)) = listener.accept().await {

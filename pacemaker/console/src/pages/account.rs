@@ -1,4 +1,4 @@
-//! The visitor's own account: roles, password, sessions and tokens.
+//! The visitor's own account: roles, password, sessions, SSH keys and tokens.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use serde::Deserialize;
 
 use super::entry::{code_input, is_about_code, new_session, no_randomness};
 use super::people::{places, role_in_words, scope, wrong};
-use super::second_factor;
+use super::{second_factor, ssh_keys};
 use crate::api_calls::{PageResult, Visitor};
 use crate::labels::{filled, time};
 use crate::page::{FormResponse, Page, Section, ask, form, go, page};
@@ -66,6 +66,7 @@ async fn show(visitor: Visitor, (): (), asked: AccountQuery) -> PageResult<Page>
             @if account.has_password { (password_form(&account)) (second_factor::section(&account)) }
             (sessions(&account.sessions))
         });
+        page = page.still(ssh_keys::section(&visitor, &who.name).await?);
     }
     // The token of a program cannot create more tokens, unless it is an administrator's.
     let may_create = who.is_person || rights.everywhere(UserRole::Admin);

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 
 use common::id::{ApplicationId, HOSTNAME_MAX_BYTES, HostPattern};
 use common::protocol::ProtocolVersion;
+use common::routing_table::API_LABEL;
 
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Rejection, RejectionCode, reject};
@@ -85,36 +86,54 @@ fn check_free(state: &State, application: &Application, name: &str) -> Result<()
 
 /// Refuses names that the cluster itself uses, or generates for other applications.
 fn check_unreserved(state: &State, application: &Application, name: &str) -> Result<(), Rejection> {
-    let (Some(api), Some((_, hostname))) = (state.api_hostname(), state.cluster()) else {
-        return Ok(());
-    };
     let refuse = |why: String| Err(reject(RejectionCode::HostnameTaken, why));
     let has_rule = state.protocol >= ProtocolVersion::THIRD;
-    if name == api || has_rule && (name == hostname || is_under(name, &api)) {
-        return refuse(format!(
-            "the cluster itself uses `{name}`: choose another hostname"
-        ));
-    }
-    let above = name
-        .strip_suffix(hostname)
-        .and_then(|one| one.strip_suffix('.'));
-    let is_generated = above.is_some_and(|above| above.split('.').count() >= GENERATED_LABELS);
-    let is_own = || own_domain(state, application).is_some_and(|own| is_under(name, &own));
-    // The answer is the same whether or not the application exists, so that it does not reveal this.
-    if has_rule && is_generated && !is_own() {
-        return refuse(format!(
-            "`{name}` is reserved: hostnames of the form `TYPE.APP.WORKSPACE.{hostname}` belong to the application that they name"
-        ));
+    for hostname in state.cluster_hostnames() {
+        let api = format!("{API_LABEL}.{hostname}");
+        if name == api || has_rule && (name == hostname || is_under(name, &api)) {
+            return refuse(format!(
+                "the cluster itself uses `{name}`: choose another hostname"
+            ));
+        }
+        // The answer is the same whether or not the application exists, so that it does not reveal this.
+        if has_rule && looks_generated(name, hostname) && !is_own(state, application, name) {
+            return refuse(format!(
+                "`{name}` is reserved: hostnames of the form `TYPE.APP.WORKSPACE.{hostname}` belong to the application that they name"
+            ));
+        }
     }
     Ok(())
 }
 
-/// The suffix of an application's generated hostnames.
-fn own_domain(state: &State, application: &Application) -> Option<String> {
-    let workspace = state.workspaces.get(&application.workspace)?;
-    let (_, hostname) = state.cluster()?;
-    let own = format!("{}.{}.{hostname}", application.name, workspace.stub);
-    Some(own.to_ascii_lowercase())
+/// True if a cluster with this hostname needs a name for itself, or for the applications that it generates names for.
+pub(crate) fn conflicts_with_cluster(name: &str, hostname: &str) -> bool {
+    is_under(name, &format!("{API_LABEL}.{hostname}"))
+        || looks_generated(name, hostname)
+        || name
+            .strip_prefix("*.")
+            .is_some_and(|base| overlap(base, hostname))
+}
+
+fn looks_generated(name: &str, hostname: &str) -> bool {
+    let above = name
+        .strip_suffix(hostname)
+        .and_then(|one| one.strip_suffix('.'));
+    above.is_some_and(|above| above.split('.').count() >= GENERATED_LABELS)
+}
+
+/// True if a name has the suffix of an application's generated hostnames.
+pub(crate) fn is_own(state: &State, application: &Application, name: &str) -> bool {
+    let Some(workspace) = state.workspaces.get(&application.workspace) else {
+        return false;
+    };
+    state.cluster_hostnames().any(|hostname| {
+        let own = format!("{}.{}.{hostname}", application.name, workspace.stub);
+        is_under(name, &own.to_ascii_lowercase())
+    })
+}
+
+fn overlap(one: &str, other: &str) -> bool {
+    is_under(one, other) || is_under(other, one)
 }
 
 fn is_under(name: &str, parent: &str) -> bool {
@@ -133,13 +152,10 @@ fn check_wildcard(
     let Some(base) = pattern.as_str().strip_prefix("*.") else {
         return Ok(());
     };
-    let Some((_, hostname)) = state.cluster() else {
+    let Some(hostname) = state.cluster_hostnames().find(|one| overlap(base, one)) else {
         return Ok(());
     };
-    if !is_under(base, hostname) && !is_under(hostname, base) {
-        return Ok(());
-    }
-    if own_domain(state, application).is_some_and(|own| is_under(base, &own)) {
+    if is_own(state, application, base) {
         return Ok(());
     }
     Err(reject(

@@ -222,6 +222,7 @@ impl Deploy {
             id: VersionId(change.state.counters.version.saturating_add(1)),
             number: VersionNumber(application.last_version),
             repeats: None,
+            former_hostname: None,
             spec: self.spec.clone(),
             manifest: self.manifest.clone(),
             source,

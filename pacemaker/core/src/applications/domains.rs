@@ -137,12 +137,11 @@ fn check_chosen(
     let is_generated = versions.any(|version| {
         let mut types = version.spec.instance_types.iter();
         types.any(|one| {
-            let own = state.type_hostname(application, &one.name);
             let of_version = state.version_hostname(application, version, one);
-            [own, of_version]
-                .iter()
-                .flatten()
-                .any(|own| own == name.as_str())
+            let mut own = state
+                .type_hostnames(application, &one.name)
+                .chain(of_version);
+            own.any(|own| own == name.as_str())
         })
     });
     if is_generated {

@@ -97,6 +97,7 @@ impl Transition<'_> {
             id: VersionId(self.state.counters.version.saturating_add(1)),
             number: VersionNumber(application.last_version),
             repeats: version.repeats.or(Some(version.number)),
+            former_hostname: None,
             state: VersionState::Prepared,
             created: self.now(),
             by: self.by.clone(),

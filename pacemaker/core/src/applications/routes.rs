@@ -38,14 +38,20 @@ impl State {
                 .map(|(pattern, route)| (pattern.clone(), route.clone()))
                 .collect(),
             api: self.api_hostname(),
+            former_apis: self.api_hostnames().skip(1).collect(),
         }
     }
 
     /// The hostname at which routers expose the API.
     #[must_use]
     pub fn api_hostname(&self) -> Option<String> {
-        let (_, hostname) = self.cluster()?;
-        Some(format!("{API_LABEL}.{hostname}"))
+        self.api_hostnames().next()
+    }
+
+    /// The same, followed by those under the cluster's former hostnames.
+    pub(crate) fn api_hostnames(&self) -> impl Iterator<Item = String> {
+        let hostnames = self.cluster_hostnames();
+        hostnames.map(|hostname| format!("{API_LABEL}.{hostname}"))
     }
 
     /// The changes of the table since a generation, for a client that has the table of that generation. They contain
@@ -176,17 +182,28 @@ impl State {
         application: &Application,
         instance_type: &InstanceTypeName,
     ) -> Option<String> {
-        let workspace = self.workspaces.get(&application.workspace)?;
-        let (_, hostname) = self.cluster()?;
-        Some(generated_hostname(
-            instance_type,
-            &application.name,
-            &workspace.stub,
-            hostname,
-        ))
+        self.type_hostnames(application, instance_type).next()
     }
 
-    /// The names that lead to a version when it is current: the generated one first, then the manifest's, then the
+    /// The same, followed by those under the cluster's former hostnames.
+    pub(crate) fn type_hostnames(
+        &self,
+        application: &Application,
+        instance_type: &InstanceTypeName,
+    ) -> impl Iterator<Item = String> {
+        let workspace = self.workspaces.get(&application.workspace);
+        self.cluster_hostnames().filter_map(move |hostname| {
+            let stub = &workspace?.stub;
+            Some(generated_hostname(
+                instance_type,
+                &application.name,
+                stub,
+                hostname,
+            ))
+        })
+    }
+
+    /// The names that lead to a version when it is current: the generated ones first, then the manifest's, then the
     /// application's domains.
     pub(crate) fn current_hostnames(
         &self,
@@ -200,8 +217,7 @@ impl State {
             answers(version, of) == Some(&instance_type.name) && !in_manifest(version, name)
         });
         let given = domains.map(|(name, _)| name.to_string());
-        self.type_hostname(application, &instance_type.name)
-            .into_iter()
+        self.type_hostnames(application, &instance_type.name)
             .chain(instance_type.hostnames.iter().map(ToString::to_string))
             .chain(given)
             .collect()
@@ -218,7 +234,7 @@ impl State {
             .collect()
     }
 
-    /// The hostnames at which a browser reaches a version, without wildcards.
+    /// The hostnames at which a browser reaches a version, without wildcards and former names.
     pub(crate) fn reachable_hostnames(
         &self,
         application: &Application,
@@ -228,7 +244,14 @@ impl State {
         routed_types(version)
             .flat_map(|instance_type| {
                 if application.current == Some(version.number) {
-                    self.current_hostnames(application, version, instance_type)
+                    let mut names = self.current_hostnames(application, version, instance_type);
+                    for former in self
+                        .type_hostnames(application, &instance_type.name)
+                        .skip(1)
+                    {
+                        names.retain(|name| *name != former);
+                    }
+                    names
                 } else {
                     self.version_hostname(application, version, instance_type)
                         .into_iter()

@@ -59,7 +59,7 @@ impl State {
     pub(crate) fn certified_hostnames(&self) -> BTreeSet<String> {
         let applications = self.applications.values();
         let names = applications.flat_map(|one| self.certified_hostnames_of(one));
-        names.chain(self.api_hostname()).collect()
+        names.chain(self.api_hostnames()).collect()
     }
 
     fn certified_hostnames_of(&self, application: &Application) -> impl Iterator<Item = String> {
@@ -148,7 +148,7 @@ impl State {
         let owner = self.claims.get(name);
         match owner.and_then(|owner| self.applications.get(owner)) {
             Some(owner) => self.certified_hostnames_of(owner).any(|one| one == name),
-            None => self.api_hostname().as_deref() == Some(name),
+            None => self.api_hostnames().any(|api| api == name),
         }
     }
 
@@ -186,7 +186,12 @@ impl State {
         let best = known.of(&name);
         let is_served =
             best.is_some_and(|best| !best.is_former && !authority.is_to_renew(best.known, now));
-        let is_due = authority.never_signs(&name).is_none() && !is_later && !is_served;
+        // First certificates are scarce, and nobody has a link to such a name.
+        let is_unused = best.is_none()
+            && matches!(authority, Authority::Acme(_))
+            && self.is_generated_from(&name, 1);
+        let is_due =
+            authority.never_signs(&name).is_none() && !is_later && !is_served && !is_unused;
         is_due.then(|| DueCertificate {
             failures: failure.map_or(0, |failure| failure.count),
             is_generated: self.is_generated(&name),
@@ -198,6 +203,11 @@ impl State {
 
     /// True for a hostname that the cluster generated for a type of an application.
     fn is_generated(&self, name: &str) -> bool {
+        self.is_generated_from(name, 0)
+    }
+
+    /// The same, without the `first` hostnames of the cluster. All but one are former ones.
+    fn is_generated_from(&self, name: &str, first: usize) -> bool {
         let owner = self.claims.get(name);
         let Some(owner) = owner.and_then(|owner| self.applications.get(owner)) else {
             return false;
@@ -206,7 +216,11 @@ impl State {
             .versions
             .values()
             .flat_map(|version| &version.spec.instance_types);
-        types.any(|one| self.type_hostname(owner, &one.name).as_deref() == Some(name))
+        types.any(|one| {
+            self.type_hostnames(owner, &one.name)
+                .skip(first)
+                .any(|own| own == name)
+        })
     }
 
     /// The generated hostnames that get their first certificate from this authority with this one.

@@ -112,10 +112,10 @@ impl State {
                 let failure = self.certificates.failures.get(&name);
                 DomainView {
                     instance_type: one.name.clone(),
-                    source: match (is_written, place) {
+                    source: match (is_written, place < self.cluster_hostnames().count()) {
                         (true, _) => DomainSource::Manifest,
-                        (false, 0) => DomainSource::Cluster,
-                        (false, _) => DomainSource::Added,
+                        (false, true) => DomainSource::Cluster,
+                        (false, false) => DomainSource::Added,
                     },
                     certified_until: certificate.map(|best| best.known.until),
                     failure: failure.map(|failure| failure.why.clone()),

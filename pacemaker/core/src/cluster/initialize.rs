@@ -70,6 +70,7 @@ impl LogCommand for InitializeCluster {
         change.state.cluster = Some(Cluster {
             id: self.id.clone(),
             hostname: hostname.clone(),
+            former_hostnames: Vec::new(),
             tokens: self.tokens.clone(),
             settings: self.settings,
             join_tokens,

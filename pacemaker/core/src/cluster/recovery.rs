@@ -6,10 +6,14 @@
 //! assigned again, because no running program depends on it.
 
 use common::id::Generation;
+use common::node::NodeDescription;
 use common::time::Span;
 
+use crate::nodes::check_description;
 use crate::records::cluster::Counters;
+use crate::records::outcome::{ApplyContext, Outcome, Rejection};
 use crate::state::State;
+use crate::transition::Transition;
 
 /// More nodes, workspaces and applications than anyone creates within a minute. One is added for each minute that has
 /// passed. The numbers stay small because people read them.
@@ -52,6 +56,27 @@ impl State {
         }
         let routes = self.route_changes.keys().map(|id| (index, *id));
         self.changed_routes = routes.collect();
+    }
+
+    /// Adds the machine on which a backup is restored, right after [`supersede`](Self::supersede).
+    ///
+    /// It becomes a new node, because it has none of the data of the old ones. In the place of one of them, it would
+    /// start that node's databases empty.
+    ///
+    /// # Errors
+    /// If the description is invalid, or the cluster has no room for a node.
+    pub fn add_restored_node(
+        &mut self,
+        description: &NodeDescription,
+        context: ApplyContext,
+    ) -> Result<Outcome, Rejection> {
+        check_description(description)?;
+        let mut change = Transition::new(self, context);
+        let outcome = change.insert_node(description, None)?;
+        change.finish();
+        // This backup was the answer to that order.
+        self.cluster_backups.order = None;
+        Ok(outcome)
     }
 }
 

@@ -152,7 +152,7 @@ impl State {
             method: spec.method,
             uri: spec.uri.clone(),
             command: spec.command.clone(),
-            host: self.internal_host(application, instance_type)?,
+            host: self.internal_host(application, version, instance_type)?,
             credentials: credentials_of(spec),
             timeout: run.timeout,
             key: application.cron_key.clone(),
@@ -160,17 +160,27 @@ impl State {
     }
 
     /// The `Host` of requests that the cluster itself sends: the type's first hostname that is not a wildcard, or else
-    /// the generated one.
+    /// the generated one that the version began with.
     pub(crate) fn internal_host(
         &self,
         application: &Application,
+        version: &Version,
         spec: &InstanceTypeSpec,
     ) -> Option<String> {
+        let mut generated = self
+            .cluster_hostnames()
+            .zip(self.type_hostnames(application, &spec.name));
+        let known = generated.find(|(hostname, _)| {
+            version
+                .former_hostname
+                .as_ref()
+                .is_none_or(|former| former == hostname)
+        });
         spec.hostnames
             .iter()
             .find(|hostname| !hostname.is_wildcard())
             .map(ToString::to_string)
-            .or_else(|| self.type_hostname(application, &spec.name))
+            .or_else(|| Some(known?.1))
     }
 }
 

@@ -97,7 +97,7 @@ impl State {
                 .flatten(),
             hostname: match spec.standalone {
                 true => None,
-                false => self.internal_host(application, spec),
+                false => self.internal_host(application, version, spec),
             },
         })
     }
@@ -194,7 +194,7 @@ impl State {
         types
             .filter(|spec| !spec.standalone)
             .filter_map(|spec| {
-                let host = self.internal_host(application, spec)?;
+                let host = self.internal_host(application, version, spec)?;
                 Some((spec.name.clone(), format!("http://{host}/")))
             })
             .collect()

@@ -52,18 +52,16 @@ impl State {
             });
         }
         if let Some(session) = self.people.sessions.get(hash) {
-            let person = self.people.persons.get(&session.person)?;
             return Some(Holder {
-                token: Some(session.id),
-                name: session.person.to_string(),
-                person: Some(session.person.clone()),
-                is_login: true,
-                rights: Rights {
-                    grants: self.grants_of(person),
-                    within: None,
-                },
                 expires: Some(session.expires),
                 last_used: session.last_used,
+                ..self.user(&session.person, session.id)?
+            });
+        }
+        if let Some(key) = self.people.ssh_keys.get(hash) {
+            return Some(Holder {
+                last_used: key.last_used,
+                ..self.user(&key.person, key.id)?
             });
         }
         (self.token_role(hash)? == TokenRole::Administrator).then(|| Holder {
@@ -72,6 +70,22 @@ impl State {
             person: None,
             is_login: false,
             rights: Rights::of(Grant::ALL),
+            expires: None,
+            last_used: None,
+        })
+    }
+
+    /// A user who has logged in, with all of the user's rights.
+    fn user(&self, name: &PersonName, login: TokenId) -> Option<Holder> {
+        Some(Holder {
+            token: Some(login),
+            name: name.to_string(),
+            person: Some(name.clone()),
+            is_login: true,
+            rights: Rights {
+                grants: self.grants_of(self.people.persons.get(name)?),
+                within: None,
+            },
             expires: None,
             last_used: None,
         })

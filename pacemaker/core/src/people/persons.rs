@@ -121,6 +121,7 @@ impl LogCommand for RemovePerson {
         state.people.persons.remove(name);
         let sessions = &mut state.people.sessions;
         sessions.retain(|_, session| session.person != *name);
+        state.people.ssh_keys.retain(|_, key| key.person != *name);
         state
             .tokens
             .retain(|hash, token| token.owner.as_ref() != Some(name) || kept.contains(hash));
@@ -287,7 +288,7 @@ impl Person {
 }
 
 /// The refusal for a user that does not exist.
-fn no_person(name: &PersonName) -> Rejection {
+pub(super) fn no_person(name: &PersonName) -> Rejection {
     reject(
         RejectionCode::PersonNotFound,
         format!("there is no user `{name}`: `pm user list` lists them"),

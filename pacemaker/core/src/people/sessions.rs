@@ -118,6 +118,10 @@ impl LogCommand for LogIn {
                 person.groups.clear();
                 // This is the way back for a user who has lost the device.
                 person.second_factor = None;
+                if person.last_login.is_some() {
+                    // An intruder may have added one.
+                    state.people.ssh_keys.retain(|_, key| key.person != name);
+                }
             }
             Proof::Password(_) => person.use_code(self.code.as_ref())?,
         }

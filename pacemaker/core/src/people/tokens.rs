@@ -239,6 +239,10 @@ impl LogCommand for NoteTokenUse {
         if let Some(session) = sessions.find(|session| session.id == self.token) {
             session.last_used = Some(now);
         }
+        let mut keys = change.state.people.ssh_keys.values_mut();
+        if let Some(key) = keys.find(|key| key.id == self.token) {
+            key.last_used = Some(now);
+        }
         Ok(Outcome::Done)
     }
 }

@@ -187,6 +187,9 @@ pub struct Version {
     /// The deployed version that this one repeats with other settings or processes.
     #[serde(default)]
     pub repeats: Option<VersionNumber>,
+    /// The cluster's hostname when it was created, while that is a former one. The code may accept no other `Host`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_hostname: Option<String>,
     /// The checked manifest.
     pub spec: Box<VersionSpec>,
     /// The text of the manifest.

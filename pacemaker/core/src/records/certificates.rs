@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::api::dns::DnsProvider;
 use common::id::Generation;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,20 @@ pub struct Certificates {
     /// again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former_own: Option<OwnAuthority>,
+    /// The DNS zones in which the cluster can create records, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub zones: BTreeMap<String, DnsZone>,
+}
+
+/// The access to a DNS zone.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DnsZone {
+    /// The provider.
+    pub provider: DnsProvider,
+    /// Its token or key.
+    pub secret: Sealed,
+    /// The URL of its API, if that is not the usual one.
+    pub endpoint: Option<String>,
 }
 
 /// An authority that signs certificates.

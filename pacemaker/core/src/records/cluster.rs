@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use common::time::Span;
+use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::records::nodes::JoinGrant;
+use crate::records::settings::Sealed;
 
 /// The identity, tokens and settings of the cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -14,6 +15,9 @@ pub struct Cluster {
     pub id: String,
     /// The suffix of every generated hostname.
     pub hostname: String,
+    /// Earlier suffixes, whose hostnames still work.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_hostnames: Vec<String>,
     /// SHA-256 of a token → its role.
     pub tokens: BTreeMap<String, TokenRole>,
     /// The cluster's time limits.
@@ -80,4 +84,51 @@ pub struct Counters {
     /// The last ID of a cron's run.
     #[serde(default)]
     pub cron_run: u64,
+}
+
+/// The cluster's own backups in a bucket.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterBackups {
+    /// The key of the cluster's authority, as backups contain it.
+    pub key: Option<LockedKey>,
+    /// The time between two scheduled backups.
+    pub every: Option<Span>,
+    /// The log index of the last order, until it has been carried out.
+    pub order: Option<u64>,
+    /// When and why the last attempt failed.
+    pub failure: Option<(Timestamp, String)>,
+    /// The backups, oldest first.
+    pub kept: Vec<ClusterBackup>,
+}
+
+/// A key that only a passphrase opens.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LockedKey {
+    /// The salt for deriving a key from the passphrase.
+    pub salt: String,
+    /// The key, sealed with the derived one.
+    pub key: Sealed,
+}
+
+/// A backup of the cluster in a bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterBackup {
+    /// The bucket's number.
+    pub bucket: u32,
+    /// The name of the object.
+    pub object: String,
+    /// When it was made.
+    pub at: Timestamp,
+    /// Its size in bytes.
+    pub size: u64,
+    /// The number of packages that it lacks.
+    pub missing: usize,
+}
+
+impl ClusterBackups {
+    /// True if no backup was ever ordered.
+    #[must_use]
+    pub fn are_none(&self) -> bool {
+        *self == Self::default()
+    }
 }

@@ -49,6 +49,9 @@ pub struct People {
     pub groups: BTreeMap<String, Vec<Grant>>,
     /// The provider for logins in the browser.
     pub provider: Option<Provider>,
+    /// The SSH keys of users, by the SHA-256 of the token that their sessions get.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub ssh_keys: BTreeMap<String, SshKey>,
 }
 
 /// A user.
@@ -121,6 +124,23 @@ pub struct Session {
     pub last_used: Option<Timestamp>,
     /// The address from which the user logged in.
     pub address: Option<IpAddr>,
+}
+
+/// A public key with which a user runs `pm` over SSH.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SshKey {
+    /// The log index at which it was added.
+    pub id: TokenId,
+    /// The user.
+    pub person: PersonName,
+    /// A name for people.
+    pub name: String,
+    /// The SHA-256 of the public key, as `ssh-keygen -l` prints it.
+    pub fingerprint: String,
+    /// When it was added, by the wall clock. The token depends on it, so a key that is added again gets another one.
+    pub created: Timestamp,
+    /// The last recorded use.
+    pub last_used: Option<Timestamp>,
 }
 
 /// A token for the API.

@@ -143,7 +143,8 @@ impl State {
     /// The objects that contain backups, each with the number of its bucket.
     #[must_use]
     pub fn needed_objects(&self) -> BTreeSet<(u32, &str)> {
-        let mut needed = BTreeSet::new();
+        let own = self.cluster_backups.kept.iter();
+        let mut needed: BTreeSet<_> = own.map(|one| (one.bucket, one.object.as_str())).collect();
         for backup in self.backups() {
             if let BackupLocation::Bucket { number, key } = &backup.place {
                 needed.insert((*number, key.as_str()));
@@ -162,7 +163,7 @@ impl State {
     }
 
     /// Records the object that a backup was written to. Returns false if there is none, or if it was already known.
-    pub(super) fn record_object(&mut self, place: &BackupLocation) -> bool {
+    pub(crate) fn record_object(&mut self, place: &BackupLocation) -> bool {
         let BackupLocation::Bucket { number, key } = place else {
             return false;
         };

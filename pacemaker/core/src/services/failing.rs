@@ -48,7 +48,7 @@ impl State {
             let problems = problems.chain(self.unproven_backups(application, now));
             problems.map(|problem| format!("{}: {problem}", application.name))
         });
-        all.collect()
+        all.chain(self.problem_of_cluster_backups()).collect()
     }
 
     /// The services that should have backups, but none that a test has restored. Failures are reported on their own.

@@ -76,7 +76,7 @@ fn schema(name: &str, generator: &mut SchemaGenerator) -> Value {
         "run" => generator.subschema_for::<RunId>(),
         "service" => generator.subschema_for::<ServiceName>(),
         "domain" | "hostname" => generator.subschema_for::<HostPattern>(),
-        "session" | "token" => generator.subschema_for::<TokenId>(),
+        "key" | "session" | "token" => generator.subschema_for::<TokenId>(),
         "version" => generator.subschema_for::<VersionNumber>(),
         "workspace" => generator.subschema_for::<WorkspaceStub>(),
         "after" | "before" | "limit" | "number" | "offset" | "tail" | "term" => {

@@ -5,13 +5,12 @@ use std::io;
 use std::time::Duration;
 
 use common::secret::Secret;
-use http::{Method, Request, StatusCode};
-use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, AwsCredential};
-use object_store::client::HttpRequestBody;
+use http::Method;
+use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::{ClientOptions, RetryConfig};
-use quick_xml::Reader;
-use quick_xml::events::Event;
 use reqwest::Url;
+
+use crate::aws::{AwsRequest, texts};
 
 /// The region for servers that have none.
 pub(crate) const REGION: &str = "us-east-1";
@@ -78,18 +77,6 @@ pub(crate) struct Server {
     cloud: Option<&'static Cloud>,
     key: Key,
     client: reqwest::Client,
-}
-
-/// A request to the server.
-struct Question<'a> {
-    /// `s3`, or `iam`.
-    of: &'a str,
-    region: &'a str,
-    method: Method,
-    url: String,
-    body: String,
-    /// The error code that means that nothing needs to be done.
-    fine: &'a str,
 }
 
 impl Key {
@@ -247,15 +234,15 @@ impl Server {
         body: String,
         fine: &str,
     ) -> io::Result<String> {
-        let question = Question {
-            of: "s3",
+        let request = AwsRequest {
+            service: "s3",
             region: &self.region,
             method,
             url: format!("{}/{name}", self.endpoint),
             body,
             fine,
         };
-        self.ask(question).await
+        self.ask(request).await
     }
 
     async fn account(
@@ -271,60 +258,22 @@ impl Server {
         let what = [("Action", action), ("Version", VERSION)];
         let form = Url::parse_with_params(url, what.iter().chain(parameters));
         let form = form.map_err(io::Error::other)?;
-        let question = Question {
-            of: "iam",
+        let request = AwsRequest {
+            service: "iam",
             region,
             method: Method::POST,
             url: format!("{url}/"),
             body: form.query().unwrap_or_default().to_owned(),
             fine,
         };
-        self.ask(question).await
+        self.ask(request).await
     }
 
-    /// Returns the server's answer, which is empty if the server refuses with the expected code.
-    async fn ask(&self, question: Question<'_>) -> io::Result<String> {
-        let credential = AwsCredential {
-            key_id: self.key.id.clone(),
-            secret_key: self.key.secret().to_owned(),
-            token: None,
-        };
-        let mut request = Request::builder()
-            .method(question.method.clone())
-            .uri(&question.url);
-        if question.of == "iam" {
-            request = request.header(
-                http::header::CONTENT_TYPE,
-                "application/x-www-form-urlencoded",
-            );
-        }
-        let body = HttpRequestBody::from(question.body.clone());
-        let mut signed = request.body(body).map_err(io::Error::other)?;
-        AwsAuthorizer::new(&credential, question.of, question.region)
-            .try_authorize(&mut signed, None)
-            .map_err(io::Error::other)?;
-        let request = self.client.request(question.method, &question.url);
-        let request = request.headers(signed.headers().clone());
-        let failed =
-            |error: reqwest::Error| io::Error::other(host::error_chain(&error.without_url()));
-        let answer = request.body(question.body).send().await.map_err(failed)?;
-        let status = answer.status();
-        let said = answer.text().await.map_err(failed)?;
-        if status.is_success() {
-            return Ok(said);
-        }
-        let text = |element| texts(&said, element).pop().unwrap_or_default();
-        let (code, why) = (text("Code"), text("Message"));
-        match code.as_str() {
-            code if !code.is_empty() && code == question.fine => Ok(String::new()),
-            "" => Err(refused(status)),
-            code => Err(io::Error::other(format!("{code}: {why}"))),
-        }
+    async fn ask(&self, request: AwsRequest<'_>) -> io::Result<String> {
+        request
+            .send(&self.client, &self.key.id, &self.key.secret)
+            .await
     }
-}
-
-fn refused(status: StatusCode) -> io::Error {
-    io::Error::other(format!("the server answered {status}"))
 }
 
 /// The region in a hostname and its cloud: `eu-central-1` for `s3.eu-central-1.amazonaws.com`.
@@ -340,28 +289,6 @@ fn region(host: &str) -> (Option<&'static Cloud>, &str) {
         Some((cloud, region)) => (Some(cloud), region),
         None => (None, REGION),
     }
-}
-
-/// The content of all elements of this name in an XML document.
-fn texts(document: &str, element: &str) -> Vec<String> {
-    let mut reader = Reader::from_str(document);
-    let mut found = Vec::new();
-    // Stops at the first error in the document.
-    while let Ok(event) = reader.read_event() {
-        match event {
-            Event::Start(start) if start.local_name().as_ref() == element.as_bytes() => {
-                let Ok(text) = reader.read_text(start.name()) else {
-                    break;
-                };
-                let text = text.xml10_content().unwrap_or_default();
-                let text = quick_xml::escape::unescape(&text).map(|text| text.into_owned());
-                found.extend(text);
-            }
-            Event::Eof => break,
-            _ => {}
-        }
-    }
-    found
 }
 
 #[cfg(test)]

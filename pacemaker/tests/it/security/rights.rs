@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use common::api::tokens::CreateToken;
 use common::api::{
-    account, applications, backups, buckets, certificates, changes, cluster, crons, domains, git,
-    imports, instances, jobs, log_drains, nodes, notifications, offers, packages, people, recovery,
-    repositories, routes, runs, runtimes, services, sessions, settings, statistics, tokens,
-    upgrades, why, workspaces,
+    account, applications, backups, buckets, certificates, changes, cluster, cluster_backups,
+    crons, dns, domains, git, imports, instances, jobs, log_drains, nodes, notifications, offers,
+    packages, people, recovery, repositories, routes, runs, runtimes, services, sessions, settings,
+    ssh_keys, statistics, tokens, upgrades, why, workspaces,
 };
 use common::digest::Digest;
 use common::id::{NodeId, WorkspaceStub};
@@ -226,6 +226,18 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("get", sessions::WHO.path, Known),
     ("delete", sessions::LOG_OUT.path, Known),
     ("post", sessions::OPEN_CONSOLE.path, Anywhere(Viewer)),
+    ("get", dns::LIST.path, User(Viewer)),
+    ("put", dns::SET.path, User(Admin)),
+    ("delete", dns::REMOVE.path, User(Admin)),
+    ("put", cluster::SET_HOSTNAME.path, User(Admin)),
+    ("delete", cluster::FORGET_HOSTNAME.path, User(Admin)),
+    ("get", cluster_backups::DOWNLOAD.path, User(Admin)),
+    ("get", cluster_backups::LIST.path, User(Admin)),
+    ("post", cluster_backups::ORDER.path, User(Admin)),
+    ("delete", cluster_backups::END_SCHEDULE.path, User(Admin)),
+    ("get", ssh_keys::LIST.path, Known),
+    ("post", ssh_keys::ADD.path, Known),
+    ("delete", ssh_keys::REMOVE.path, Known),
     ("get", account::VIEW.path, Known),
     ("delete", account::END_SESSION.path, Known),
     ("delete", account::END_OTHER_SESSIONS.path, Known),

@@ -9,14 +9,15 @@ use common::id::{ApplicationId, ServiceName};
 use common::protocol::ProtocolVersion;
 use common::time::Span;
 use pacemaker_core::command::{
-    AdoptBackup, AdoptProtocol, Command, KeepBackups, NoteBackup, NoteRemovedObjects, OrderBackup,
-    PlanBackups, RejectionCode,
+    AdoptBackup, AdoptProtocol, Command, KeepBackups, NoteBackup, NoteClusterBackup,
+    NoteRemovedObjects, OrderBackup, OrderClusterBackup, PlanBackups, RejectionCode,
 };
 use pacemaker_core::services::BackupTask;
 
 use super::files::{deploy, note};
 use crate::world::World;
 use pacemaker_core::records::backups::{BackupLocation, Bucket, UnknownObject};
+use pacemaker_core::records::cluster::{ClusterBackup, LockedKey};
 use pacemaker_core::records::settings::Sealed;
 
 const APPLICATION: ApplicationId = ApplicationId(1);
@@ -242,4 +243,63 @@ fn backup_that_failed_or_is_overdue_is_a_problem_until_one_is_made() {
     let overdue =
         "hello: The last backup of `uploads` was made 2 days ago, and the next one is overdue.";
     assert_eq!(problems(&world), [format!("{overdue} {help}")]);
+}
+
+#[test]
+fn the_cluster_is_backed_up_on_its_schedule_and_only_a_new_backup_replaces_the_oldest() {
+    const DAY: Span = Span::seconds(24 * 3600);
+    let mut world = World::new(1, 1);
+    let key = LockedKey {
+        salt: "salt".to_owned(),
+        key: Sealed("00".to_owned()),
+    };
+    let schedule = Command::OrderClusterBackup(OrderClusterBackup {
+        key: Some(key),
+        every: Some(DAY),
+    });
+    assert!(world.apply(&schedule).is_err(), "there is no bucket");
+    world.apply(&keep_in("s3://backups", &[])).unwrap();
+    world.apply(&schedule).unwrap();
+    let note = |world: &mut World, object: Result<String, String>| {
+        let (order, at) = (world.state.cluster_backups().order, world.now);
+        let result = object.map(|object| ClusterBackup {
+            missing: usize::from(object.starts_with("partial")),
+            bucket: 1,
+            object,
+            at,
+            size: 1,
+        });
+        world
+            .apply(&Command::NoteClusterBackup(NoteClusterBackup {
+                order,
+                result,
+            }))
+            .unwrap();
+    };
+
+    for day in 1..=7 {
+        assert!(world.state.is_cluster_backup_due(world.now));
+        note(&mut world, Ok(format!("day-{day}")));
+        assert!(!world.state.is_cluster_backup_due(world.now));
+        world.now = world.now.after(DAY);
+    }
+    note(&mut world, Err("the bucket is full".to_owned()));
+
+    assert_eq!(abandoned(&world), [""; 0]);
+    assert!(world.state.problems_of_backups(world.now)[0].contains("is full"));
+    assert!(!world.state.is_cluster_backup_due(world.now));
+    assert!(
+        world
+            .state
+            .is_cluster_backup_due(world.now.after(Span::seconds(3600)))
+    );
+    note(&mut world, Ok("day-8".to_owned()));
+    assert_eq!(abandoned(&world), ["day-1"]);
+    assert_eq!(world.state.problems_of_backups(world.now), [""; 0]);
+
+    for hour in 1..=9 {
+        note(&mut world, Ok(format!("partial-{hour}")));
+    }
+    assert_eq!(world.state.cluster_backups().kept[0].object, "day-8");
+    assert!(world.state.problems_of_backups(world.now)[0].contains("lacks 1"));
 }

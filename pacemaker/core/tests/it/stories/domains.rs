@@ -3,8 +3,8 @@
 use common::id::{ApplicationId, Generation, HostPattern, InstanceTypeName};
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{
-    AddDomain, ApplyContext, Command, KeepCertificate, NoteCertificateFailure, RejectionCode,
-    RemoveDomain, Rollback, SetAuthority,
+    AddDomain, ApplyContext, Command, ForgetHostname, KeepCertificate, NoteCertificateFailure,
+    RejectionCode, RemoveDomain, Rollback, SetAuthority, SetHostname,
 };
 
 use super::{MAIN, hello, job_of};
@@ -295,4 +295,60 @@ fn certificate_that_is_brought_is_shown_for_its_names_whenever_others_end() {
     let outlived = world.state.outlived_certificates(day(90));
     let ended = [("one.shop.test".to_owned(), day(90))];
     assert_eq!(outlived, ended, "what covers its name takes its place");
+}
+
+#[test]
+fn names_under_a_former_hostname_work_and_stay_reserved_until_it_is_forgotten() {
+    let mut world = World::new(4, 2);
+    let hello = world.deploy_well(&hello(1)).application;
+    let other = version_spec("other", vec![instance_type("web", 1)]);
+    let other = world.deploy_well(&other).application;
+    let name = |text| HostPattern::parse(text).unwrap();
+    let rename = |text| {
+        Command::SetHostname(SetHostname {
+            hostname: name(text),
+        })
+    };
+    world.apply(&add(other, "*.taken.test")).unwrap();
+    let refusal = world.apply(&rename("apps.taken.test")).unwrap_err();
+    assert_eq!(refusal.code, RejectionCode::HostnameTaken);
+
+    world.apply(&rename("new.test")).unwrap();
+
+    let table = world.state.routes();
+    let moved = MAIN.replace("cluster.test", "new.test");
+    assert_eq!(table.lookup(MAIN), table.lookup(&moved));
+    assert_eq!(table.lookup(MAIN).unwrap().application, hello);
+    assert_eq!(table.api.unwrap(), "paasmaker.new.test");
+    assert_eq!(table.former_apis, [API]);
+    for reserved in [
+        API,
+        "web.later.default.cluster.test",
+        "web.later.default.new.test",
+    ] {
+        assert!(world.apply(&add(other, reserved)).is_err(), "{reserved}");
+    }
+    let checked = |world: &World| {
+        let assignments = world
+            .state
+            .nodes()
+            .into_iter()
+            .filter_map(|node| world.state.assignment(node.id, 1));
+        let mut instances = assignments.flat_map(|assignment| assignment.instances);
+        instances
+            .find(|one| one.subject.application_id == hello)
+            .and_then(|one| one.hostname)
+    };
+    assert_eq!(
+        checked(&world).unwrap(),
+        MAIN,
+        "the running version may accept no other"
+    );
+    world.deploy_well(&super::hello(2));
+    assert_eq!(checked(&world).unwrap(), moved);
+    let hostname = name("cluster.test");
+    world
+        .apply(&Command::ForgetHostname(ForgetHostname { hostname }))
+        .unwrap();
+    assert!(world.state.routes().lookup(MAIN).is_none());
 }

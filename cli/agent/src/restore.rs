@@ -1,0 +1,82 @@
+//! Makes this machine the first node of a cluster that is restored from its backup.
+//!
+//! The node's identity is written last, so an interrupted restore can be repeated.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{self, Read};
+use std::path::Path;
+
+use common::node::Role;
+use common::secret::Secret;
+use pacemaker::ClusterBackup;
+use pacemaker_client::tls::Subject;
+
+use crate::clock::now;
+use crate::error::{Error, Reason};
+use crate::node_directory::NodeDirectory;
+use crate::plan::NodePlan;
+use crate::settings::NodeSettings;
+
+const DOING: &str = "restore the cluster";
+
+/// Restores a backup, with its passphrase, into a directory that belongs to no node. `given` are the settings to save
+/// for the first start.
+///
+/// # Errors
+/// If the backup is damaged, the passphrase is wrong, or the directory cannot be written.
+pub async fn restore(
+    directory: &NodeDirectory,
+    (backup, passphrase): (impl Read, Option<&Secret>),
+    settings: NodeSettings,
+    given: NodeSettings,
+) -> Result<(), Error> {
+    let plan = NodePlan::new(settings, &[])?;
+    if !plan.roles.contains(&Role::Pacemaker) {
+        return Err(Error::setting(
+            "roles",
+            "must include `pacemaker` for a restore",
+        ));
+    }
+    let mut record = directory.record()?;
+    let partial = directory.role("pacemaker.partial");
+    host::remove_if_present(&partial)
+        .and_then(|()| host::create_private_directory(&partial))
+        .map_err(|error| Error::new(DOING, error))?;
+
+    let backup = ClusterBackup::read(backup, Some(&partial)).map_err(failed)?;
+    let authority = backup.authority(passphrase).map_err(failed)?;
+    let (cluster, ttl) = (backup.cluster(), backup.certificate_ttl());
+    let node = backup
+        .restore(&partial, &plan.description(&record.key))
+        .await;
+    let subject = Subject {
+        cluster,
+        node: node.map_err(failed)?,
+        roles: BTreeSet::from([Role::Pacemaker, Role::Heart, Role::Router]),
+    };
+    let identity = authority.issue(&subject, now(), ttl).map_err(failed)?;
+
+    put_in_place(&partial, &directory.role("pacemaker"))
+        .map_err(|error| Error::new(DOING, error))?;
+    record.node = Some(subject.node);
+    record.remember(given, &plan);
+    directory.keep_record(&record)?;
+    // An interrupted `pm cluster init` may have left them.
+    directory.forget_founding()?;
+    directory.keep_pacemakers(&[plan.api()])?;
+    directory.keep_identity(&identity, Some(&authority.key_pem()))
+}
+
+/// Renames a directory. One that is in the way is kept under another name, because it may be someone's last copy.
+fn put_in_place(partial: &Path, target: &Path) -> io::Result<()> {
+    if target.exists() {
+        fs::rename(target, target.with_extension(format!("before-{}", now().0)))?;
+    }
+    fs::rename(partial, target)?;
+    host::sync_directory(target.parent().unwrap_or(target))
+}
+
+fn failed(error: impl std::error::Error + Send + Sync + 'static) -> Error {
+    Error::new(DOING, Reason::Start(Box::new(error)))
+}

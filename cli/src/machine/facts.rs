@@ -1,0 +1,155 @@
+//! What `pm up` needs to know about a machine: whether it is a node, its ports, its program and its firewall.
+
+use std::path::{Path, PathBuf};
+
+use agent::{NodePlan, NodeSettings};
+use common::id::NodeId;
+use common::node::Role;
+use common::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::firewall::Firewall;
+use super::service::{self, InstalledProgram};
+use crate::configuration::{self, flags::ConfigurationArguments};
+use crate::error::CommandError;
+
+/// The file in the data directory that marks a restore as under way.
+pub(super) const RESTORING: &str = "restoring";
+/// Packages that minimal systems lack, what needs them, and files that show their presence.
+const PACKAGES: [(&str, &str, &[&str]); 3] = [
+    (
+        "ca-certificates",
+        "Let's Encrypt and buckets",
+        &[
+            "/etc/ssl/certs/ca-certificates.crt",
+            "/etc/pki/tls/certs/ca-bundle.crt",
+            "/etc/ssl/ca-bundle.pem",
+        ],
+    ),
+    (
+        "git",
+        "`git push` and repositories",
+        &["/usr/bin/git", "/usr/local/bin/git"],
+    ),
+    (
+        "tar",
+        "backups of directories",
+        &["/usr/bin/tar", "/bin/tar"],
+    ),
+];
+
+/// The state of a machine.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct MachineFacts {
+    /// The address or name at which other nodes reach it.
+    pub(crate) address: String,
+    pub(crate) node: Option<NodeFacts>,
+    pub(crate) program: InstalledProgram,
+    pub(crate) firewall: Firewall,
+    /// The packages that it lacks, each with what needs it.
+    pub(crate) missing: Vec<(String, String)>,
+}
+
+/// A machine's part in its cluster.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct NodeFacts {
+    pub(crate) id: NodeId,
+    pub(crate) cluster: String,
+    /// The certificate of the cluster's authority, in PEM.
+    pub(crate) authority: String,
+    pub(crate) roles: Vec<Role>,
+    pub(crate) api_port: u16,
+    /// The router's port for HTTP.
+    pub(crate) http_port: u16,
+    pub(crate) https_port: Option<u16>,
+    pub(crate) ssh_port: Option<u16>,
+    /// The first and the last port for instances.
+    pub(crate) instance_ports: (u16, u16),
+    /// The time of the backup whose restore began here, until that is complete.
+    pub(crate) restoring: Option<Timestamp>,
+}
+
+impl NodeFacts {
+    /// The ports of its router, if it has one.
+    pub(crate) fn router_ports(&self) -> Vec<u16> {
+        let ports = [self.http_port].into_iter().chain(self.https_port);
+        ports
+            .filter(|_| self.roles.contains(&Role::Router))
+            .collect()
+    }
+
+    pub(crate) fn is_pacemaker(&self) -> bool {
+        self.roles.contains(&Role::Pacemaker)
+    }
+}
+
+pub(super) fn inspect() -> Result<MachineFacts, CommandError> {
+    service::check_systemd()?;
+    service::check_settings()?;
+    let (node, plan) = match stored()? {
+        Some((node, plan)) => (Some(node), plan),
+        None => (None, NodePlan::new(configured()?, &[])?),
+    };
+    Ok(MachineFacts {
+        address: plan.advertise().host.clone(),
+        node,
+        program: service::installed(),
+        firewall: Firewall::find(),
+        missing: missing_packages(),
+    })
+}
+
+fn missing_packages() -> Vec<(String, String)> {
+    let missing = PACKAGES
+        .iter()
+        .filter(|(.., files)| !files.iter().any(|file| Path::new(file).exists()));
+    missing
+        .map(|(name, purpose, _)| ((*name).to_owned(), (*purpose).to_owned()))
+        .collect()
+}
+
+/// This machine's node, once it has joined a cluster.
+pub(super) fn node() -> Result<Option<NodeFacts>, CommandError> {
+    Ok(stored()?.map(|(node, _)| node))
+}
+
+fn stored() -> Result<Option<(NodeFacts, NodePlan)>, CommandError> {
+    let Some((identity, record)) = agent::stored_node(&data_directory()?)? else {
+        return Ok(None);
+    };
+    let mut settings = configured()?.or(record.given);
+    settings.advertise = settings.advertise.or(record.found);
+    settings
+        .roles
+        .get_or_insert_with(|| identity.roles.iter().copied().collect());
+    let plan = NodePlan::new(settings, &[])?;
+    let restoring = std::fs::read_to_string(data_directory()?.join(RESTORING));
+    let node = NodeFacts {
+        restoring: restoring
+            .ok()
+            .and_then(|made| made.parse().ok())
+            .map(Timestamp),
+        id: identity.node,
+        cluster: identity.cluster,
+        authority: identity.authority,
+        roles: plan.roles.iter().copied().collect(),
+        api_port: plan.advertise().port,
+        http_port: plan.router.port(),
+        https_port: plan.https.map(|address| address.port()),
+        ssh_port: plan.ssh.map(|address| address.port()),
+        instance_ports: plan.instance_ports.0.clone().into_inner(),
+    };
+    Ok(Some((node, plan)))
+}
+
+/// The settings in `paasmaker.yml`.
+pub(super) fn configured() -> Result<NodeSettings, CommandError> {
+    configuration::settings(
+        &ConfigurationArguments { config: None },
+        NodeSettings::default(),
+    )
+}
+
+pub(super) fn data_directory() -> Result<PathBuf, CommandError> {
+    Ok(configuration::data_directory(&configured()?))
+}

@@ -1,0 +1,162 @@
+//! Finds blocked ports and a machine's firewall, and says how to open them. It never changes a firewall itself.
+
+use std::io::ErrorKind;
+use std::process::Command;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+use tokio::net::TcpStream;
+
+use super::service::run;
+
+/// How long a connection may take before it counts as dropped: long enough to send its first packet twice.
+const CONNECT_PATIENCE: Duration = Duration::from_millis(2500);
+
+/// The firewall that is active on a machine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Firewall {
+    Ufw,
+    Firewalld,
+    /// With the family, table and name of its chain for input.
+    Nftables(String),
+    Iptables,
+    /// None on the machine itself.
+    Elsewhere,
+}
+
+impl Firewall {
+    /// Front ends come first, because they would overwrite rules that are added behind their backs.
+    pub(super) fn find() -> Self {
+        let says = |program, arguments: &[&str]| {
+            run(Command::new(program).args(arguments)).unwrap_or_default()
+        };
+        if says("ufw", &["status"]).contains("Status: active") {
+            Self::Ufw
+        } else if says("firewall-cmd", &["--state"]).trim() == "running" {
+            Self::Firewalld
+        } else if ["DROP", "REJECT"]
+            .iter()
+            .any(|verdict| says("iptables", &["-S", "INPUT"]).contains(verdict))
+        {
+            Self::Iptables
+        } else {
+            dropping_chain(&says("nft", &["list", "ruleset"]))
+                .map_or(Self::Elsewhere, Self::Nftables)
+        }
+    }
+
+    /// How to open a range of ports, to everyone or to one address.
+    pub(crate) fn opening(&self, (first, last): (u16, u16), from: Option<&str>) -> String {
+        let range = |dash| {
+            if first == last {
+                first.to_string()
+            } else {
+                format!("{first}{dash}{last}")
+            }
+        };
+        let (dashed, colon) = (range('-'), range(':'));
+        let source = |prefix: &str| {
+            from.map(|from| format!("{prefix} {from} "))
+                .unwrap_or_default()
+        };
+        let is_ipv6 = from.is_some_and(|from| from.contains(':'));
+        match (self, from) {
+            (Self::Ufw, _) => format!("ufw allow proto tcp {}to any port {colon}", source("from")),
+            (Self::Firewalld, None) => {
+                format!("firewall-cmd --permanent --add-port={dashed}/tcp && firewall-cmd --reload")
+            }
+            (Self::Firewalld, Some(from)) => format!(
+                "firewall-cmd --permanent --add-rich-rule='rule family=ipv{} source address={from} port port={dashed} protocol=tcp accept' && firewall-cmd --reload",
+                if is_ipv6 { 6 } else { 4 }
+            ),
+            (Self::Nftables(chain), _) => format!(
+                "nft insert rule {chain} {}tcp dport {dashed} accept  # and add it to /etc/nftables.conf",
+                source(if is_ipv6 { "ip6 saddr" } else { "ip saddr" })
+            ),
+            (Self::Iptables, _) => format!(
+                "{} -I INPUT {}-p tcp --dport {colon} -j ACCEPT  # and add it to the saved rules",
+                if is_ipv6 { "ip6tables" } else { "iptables" },
+                source("-s")
+            ),
+            (Self::Elsewhere, _) => format!(
+                "# allow TCP {dashed} {}in the firewall of your provider or network",
+                source("from")
+            ),
+        }
+    }
+}
+
+/// The first chain for input that drops or rejects packets, in the output of `nft list ruleset`.
+fn dropping_chain(rules: &str) -> Option<String> {
+    let (mut table, mut chain, mut is_input) = ("", "", false);
+    for line in rules.lines().map(|line| line.trim().trim_end_matches(" {")) {
+        if let Some(name) = line.strip_prefix("table ") {
+            table = name;
+        } else if let Some(name) = line.strip_prefix("chain ") {
+            (chain, is_input) = (name, false);
+        }
+        is_input |= line.contains("hook input");
+        if is_input
+            && line
+                .split([' ', ';'])
+                .any(|word| word == "drop" || word == "reject")
+        {
+            return Some(format!("{table} {chain}"));
+        }
+    }
+    None
+}
+
+/// The addresses that do not respond at all, or are administratively prohibited. A refusal comes from the machine
+/// itself, so the way there is open.
+pub(crate) async fn blocked(addresses: Vec<(String, u16)>) -> Vec<(String, u16)> {
+    let probes = addresses.into_iter().map(async |(host, port)| {
+        let connecting =
+            tokio::time::timeout(CONNECT_PATIENCE, TcpStream::connect((host.as_str(), port)));
+        let is_open = match connecting.await {
+            Ok(Ok(_)) => true,
+            Ok(Err(error)) => error.kind() == ErrorKind::ConnectionRefused,
+            Err(_) => false,
+        };
+        (!is_open).then_some((host, port))
+    });
+    join_all(probes).await.into_iter().flatten().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_chain_for_input_that_drops_is_a_firewall() {
+        let chain = |name, hook, policy| {
+            format!(
+                "\tchain {name} {{\n\t\ttype filter hook {hook} priority filter; policy {policy};\n\t}}\n"
+            )
+        };
+        let open = chain("forward", "forward", "drop") + &chain("early", "input", "accept");
+
+        assert_eq!(
+            dropping_chain(&format!("table inet filter {{\n{open}}}")),
+            None
+        );
+        let closed = format!(
+            "table inet filter {{\n{open}{}}}",
+            chain("input", "input", "drop")
+        );
+        assert_eq!(dropping_chain(&closed).unwrap(), "inet filter input");
+    }
+
+    #[test]
+    fn ports_of_instances_are_opened_only_to_one_machine() {
+        let opening = |firewall: Firewall| firewall.opening((20000, 23999), Some("10.0.0.2"));
+
+        assert_eq!(
+            opening(Firewall::Ufw),
+            "ufw allow proto tcp from 10.0.0.2 to any port 20000:23999"
+        );
+        assert!(opening(Firewall::Iptables).contains("-s 10.0.0.2 -p tcp --dport 20000:23999 "));
+        assert!(opening(Firewall::Firewalld).contains("address=10.0.0.2 port port=20000-23999 "));
+    }
+}

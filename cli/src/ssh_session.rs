@@ -1,0 +1,180 @@
+//! `pm ssh-session`: runs the command of an SSH session, in a sandbox on a heart.
+//!
+//! The API checks the user's rights. This file refuses what needs the user's own machine, and adapts the verbs that
+//! would read or write files, because a session has only its standard input and output.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, IsTerminal as _};
+use std::os::fd::AsFd as _;
+use std::path::Path;
+
+use common::api::NoQuery;
+use common::api::sessions::WHO;
+use common::api::ssh_keys::SESSION_COMMAND;
+use common::id::ApplicationName;
+use common::rights::UserRole;
+use nix::poll::{PollFd, PollFlags, poll};
+
+use crate::cluster::ClusterVerb;
+use crate::deploy::DeployArguments;
+use crate::error::{CommandError, code};
+use crate::git::GitVerb;
+use crate::service::{self, ServiceVerb};
+use crate::source::is_repository;
+use crate::value::STANDARD_STREAM;
+use crate::verbs::{self, Arguments, Verb, connected};
+
+const DOING: &str = "run the command over SSH";
+/// How long a dying agent may take to close the rest of its pipes after the first.
+const DEATH_MILLISECONDS: u16 = 100;
+
+/// The command line of the session. No shell sees it.
+pub(crate) fn words() -> Result<Vec<OsString>, CommandError> {
+    // `pm` has this path only in a sandbox.
+    if std::env::args_os()
+        .next()
+        .is_none_or(|program| program != service::PM)
+    {
+        let why = "the node does not isolate applications, so the session would see its files";
+        return Err(CommandError::new(code::FAILED, DOING, why)
+            .next("`pm node show` says what a node lacks"));
+    }
+    let line = std::env::var(SESSION_COMMAND).unwrap_or_default();
+    let words = common::launch::words(&line);
+    let words = words.map_err(|error| CommandError::new(code::USAGE, DOING, error.to_string()))?;
+    let typed: Vec<&str> = words.iter().map(String::as_str).collect();
+    let typed = match typed[..] {
+        ["git-receive-pack", path] => push(path),
+        ["pm", ref rest @ ..] => rest.to_vec(),
+        _ => typed,
+    };
+    Ok(["pm"]
+        .into_iter()
+        .chain(typed)
+        .map(OsString::from)
+        .collect())
+}
+
+/// The verb that receives `git push` to `APP` or `WORKSPACE/APP`.
+fn push(path: &str) -> Vec<&str> {
+    let path = path.trim_matches('/');
+    let path = path.strip_suffix(".git").unwrap_or(path);
+    let place = match path.split_once('/') {
+        Some((workspace, name)) => vec!["--workspace", workspace, "--", name],
+        None => vec!["--", path],
+    };
+    [vec!["git", "answer", "--stateful"], place].concat()
+}
+
+/// Runs the verb, if it can work in a session.
+pub(crate) fn run(mut arguments: Arguments) -> Result<(), CommandError> {
+    let refuse = |why: &str| CommandError::new(code::USAGE, DOING, why);
+    let global = &arguments.global;
+    if global.url != std::env::var("PM_URL").ok() {
+        return Err(refuse("--url cannot name another cluster here"));
+    }
+    guard_input().map_err(|error| CommandError::file(DOING, &error))?;
+    match &mut arguments.verb {
+        Verb::Deploy(deploy) => {
+            read_from_input(deploy)?;
+            connected(global, &(), async |cluster, ()| {
+                check_developer(cluster).await
+            })?;
+        }
+        Verb::Git(GitVerb::Answer(_)) => {
+            connected(global, &(), async |cluster, ()| {
+                check_developer(cluster).await
+            })?;
+        }
+        Verb::Service(ServiceVerb::Tunnel(tunnel)) => {
+            return connected(global, tunnel, service::explain_forwarding);
+        }
+        Verb::Cluster(ClusterVerb::Backup(backup)) if backup.writes_a_file() => {
+            let error = refuse("the file would be deleted at the end of the session");
+            return Err(error.next("redirect it: `cluster backup - > cluster.tar`"));
+        }
+        Verb::Token(token) if token.data_dir().is_some() => return Err(needs_own_machine()),
+        Verb::Dev(_)
+        | Verb::Up(_)
+        | Verb::Agent(_)
+        | Verb::Login(_)
+        | Verb::Logout
+        | Verb::Init(_)
+        | Verb::Validate(_)
+        | Verb::Git(_)
+        | Verb::ManPages(_)
+        | Verb::Machine
+        | Verb::Service(ServiceVerb::Client(_))
+        | Verb::Cluster(ClusterVerb::Init(_) | ClusterVerb::Recover(_) | ClusterVerb::Upgrade(_)) =>
+        {
+            return Err(needs_own_machine());
+        }
+        _ => {}
+    }
+    verbs::run(arguments)
+}
+
+/// Passes standard input through a pipe of this process, which ends only if the user's input does.
+///
+/// The heart's agent holds the other ends of all three streams. If it dies, half of a dump looks like a complete one,
+/// except that nobody reads the errors any longer.
+#[expect(clippy::exit, reason = "the verb must not see the end of its input")]
+fn guard_input() -> io::Result<()> {
+    if io::stdin().is_terminal() {
+        return Ok(());
+    }
+    let mut input = File::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let (reader, mut writer) = io::pipe()?;
+    rustix::stdio::dup2_stdin(reader)?;
+    std::thread::spawn(move || {
+        let (copied, errors) = (io::copy(&mut input, &mut writer), io::stderr());
+        let mut watched = [PollFd::new(errors.as_fd(), PollFlags::empty())];
+        if copied.is_err() || poll(&mut watched, DEATH_MILLISECONDS) != Ok(0) {
+            std::process::exit(1);
+        }
+    });
+    Ok(())
+}
+
+fn needs_own_machine() -> CommandError {
+    let why = "this verb works with the files of the machine that it runs on, which a session does not have";
+    CommandError::new(code::USAGE, DOING, why).next("run it with a `pm` on that machine")
+}
+
+/// Makes `deploy APP` read an archive from standard input. The address of a repository stays as it is.
+fn read_from_input(deploy: &mut DeployArguments) -> Result<(), CommandError> {
+    let typed = deploy.directory.to_string_lossy().into_owned();
+    if is_repository(&typed) {
+        return Ok(());
+    }
+    let named = ApplicationName::parse(&typed)
+        .ok()
+        .filter(|_| ![".", STANDARD_STREAM].contains(&typed.as_str()));
+    let Some(name) = deploy.name.clone().or(named) else {
+        let error = CommandError::new(
+            code::USAGE,
+            DOING,
+            "`deploy` needs the name of the application",
+        );
+        return Err(error.next("git archive HEAD | ssh … deploy APP"));
+    };
+    deploy.name = Some(name);
+    deploy.directory = Path::new(STANDARD_STREAM).to_owned();
+    Ok(())
+}
+
+/// Refuses viewers before a deployment fetches or unpacks anything for them.
+async fn check_developer(cluster: &crate::connection::Connection) -> Result<(), CommandError> {
+    let who = cluster.client.get(&WHO, (), &NoQuery {}).await;
+    let who = who.map_err(cluster.failed(DOING))?;
+    if who.roles.iter().any(|one| one.role >= UserRole::Developer) {
+        return Ok(());
+    }
+    let why = format!(
+        "deploying needs the role `developer`, which `{}` does not have",
+        who.name
+    );
+    Err(CommandError::new("forbidden", DOING, why)
+        .next("ask an administrator for a role (`pm user role`)"))
+}

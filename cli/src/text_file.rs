@@ -1,0 +1,33 @@
+//! Reads a small text file that a user names, such as a key or a certificate.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::Path;
+
+use crate::error::{CommandError, code};
+use crate::value::STANDARD_STREAM;
+
+/// More than a bundle of all public root certificates.
+const MAX_BYTES: u64 = 1024 * 1024;
+
+/// The text of a file, or of standard input for `-`, in any encoding that editors save.
+pub(crate) fn read(path: &Path) -> Result<String, CommandError> {
+    let doing = format!("read {}", path.display());
+    let mut bytes = Vec::new();
+    let read = if path == Path::new(STANDARD_STREAM) {
+        io::stdin().take(MAX_BYTES + 1).read_to_end(&mut bytes)
+    } else {
+        File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes))
+    };
+    read.map_err(|error| CommandError::file(&doing, &error))?;
+    if bytes.len() as u64 > MAX_BYTES {
+        return Err(CommandError::new(
+            code::FILE,
+            doing,
+            "it is larger than 1 MiB",
+        ));
+    }
+    // Only comments can be in a legacy encoding: keys and certificates are ASCII.
+    let text = common::text::decode(&bytes);
+    Ok(text.unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned()))
+}

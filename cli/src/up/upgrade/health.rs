@@ -1,0 +1,116 @@
+//! Decides whether everything that was healthy before an upgrade is healthy again.
+//!
+//! It compares facts, not the sentences of `pm cluster status`, because those differ between versions.
+
+use std::collections::BTreeMap;
+
+use common::api::applications::{InstanceTypeView, InstanceView};
+use common::api::{ApplicationView, ClusterStatus};
+use common::id::NodeId;
+use common::instance::InstanceState;
+use common::node::{Node, NodeState};
+
+use super::DOING;
+use crate::connection::Connection;
+use crate::error::CommandError;
+
+/// The most entries of the log that a pacemaker may lack and still count as caught up.
+const LAG_MAX: u64 = 100;
+
+/// The number of healthy instances, by the name of their type.
+pub(super) type HealthyInstances = BTreeMap<String, usize>;
+
+/// The state of a cluster at one moment.
+pub(super) struct ClusterHealth {
+    pub(super) status: ClusterStatus,
+    pub(super) nodes: Vec<Node>,
+    applications: Vec<ApplicationView>,
+}
+
+impl ClusterHealth {
+    pub(super) async fn read(connection: &Connection) -> Result<Self, CommandError> {
+        let client = &connection.client;
+        let read = tokio::try_join!(
+            client.cluster_status(),
+            client.nodes(),
+            client.applications(None, None)
+        );
+        let (status, nodes, applications) = read.map_err(connection.failed(DOING))?;
+        Ok(Self {
+            status,
+            nodes,
+            applications,
+        })
+    }
+
+    pub(super) fn is_pacemaker(&self, node: NodeId) -> bool {
+        self.status.members.iter().any(|member| member.node == node)
+    }
+
+    /// The first reason not to continue: any machine that is missing, or instances that were healthy `before`.
+    pub(super) fn doubt_since(&self, before: &HealthyInstances) -> Option<String> {
+        if self.status.leader.is_none() {
+            return Some("the cluster has no leader".to_owned());
+        }
+        let mut members = self.status.members.iter();
+        if let Some(member) =
+            members.find(|one| !one.is_reachable || one.lag.is_some_and(|lag| lag > LAG_MAX))
+        {
+            return Some(format!(
+                "the pacemaker of node {} is unreachable or behind",
+                member.node
+            ));
+        }
+        if let Some(node) = self
+            .nodes
+            .iter()
+            .find(|node| matches!(node.state, NodeState::Down | NodeState::Stopped))
+        {
+            return Some(format!("node {} is down", node.id));
+        }
+        self.types().find_map(|(name, now)| {
+            // Someone may have scaled it down in the meantime.
+            let expected = (*before.get(&name)?).min(usize::try_from(now.quantity).ok()?);
+            (healthy(now) < expected).then(|| {
+                format!(
+                    "{name} has {} healthy instances, but had {expected}",
+                    healthy(now)
+                )
+            })
+        })
+    }
+
+    /// The number of healthy instances of each type.
+    pub(super) fn instances(&self) -> HealthyInstances {
+        self.types().map(|(name, of)| (name, healthy(of))).collect()
+    }
+
+    fn types(&self) -> impl Iterator<Item = (String, &InstanceTypeView)> {
+        self.applications.iter().flat_map(|application| {
+            let name = |of: &InstanceTypeView| {
+                format!(
+                    "`{}` of `{}/{}`",
+                    of.name, application.workspace, application.name
+                )
+            };
+            current_types(application).map(move |of| (name(of), of))
+        })
+    }
+}
+
+fn current_types(application: &ApplicationView) -> impl Iterator<Item = &InstanceTypeView> {
+    let current = application
+        .versions
+        .iter()
+        .filter(|version| version.is_current);
+    current.flat_map(|version| &version.instance_types)
+}
+
+fn healthy(instance_type: &InstanceTypeView) -> usize {
+    let is_healthy = |one: &&InstanceView| {
+        one.state == InstanceState::Running
+            && one.unready.is_none()
+            && one.unreachable_from.is_empty()
+    };
+    instance_type.instances.iter().filter(is_healthy).count()
+}

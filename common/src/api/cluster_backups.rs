@@ -1,0 +1,81 @@
+//! Backups of the cluster itself: its state, its authority and its packages.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{Endpoint, Json, NoQuery, Octets};
+use crate::rights::UserRole;
+use crate::secret::Secret;
+use crate::time::{Span, Timestamp};
+
+/// Download a new backup.
+pub const DOWNLOAD: Endpoint<(), NoQuery, (), Octets> = Endpoint::get(
+    "/v1/cluster/backup",
+    "download a backup of the cluster",
+    "Download a backup of the cluster as a tar archive; it contains the key to all secrets",
+)
+.role(UserRole::Admin)
+.waits();
+
+/// List the backups in the bucket.
+pub const LIST: Endpoint<(), NoQuery, (), Json<ClusterBackupsView>> = Endpoint::get(
+    "/v1/cluster/backups",
+    "list the backups of the cluster",
+    "List the cluster's own backups in the bucket, and their schedule",
+)
+.role(UserRole::Admin)
+.fresh();
+
+/// Order a backup into the bucket.
+pub const ORDER: Endpoint<(), NoQuery, Json<ClusterBackupRequest>, ()> = Endpoint::post(
+    "/v1/cluster/backups",
+    "order a backup of the cluster",
+    "Order a backup of the cluster into the bucket, and optionally schedule more",
+)
+.answers(202);
+
+/// End the schedule.
+pub const END_SCHEDULE: Endpoint<(), NoQuery, (), ()> = Endpoint::delete(
+    "/v1/cluster/backups/schedule",
+    "end the scheduled backups of the cluster",
+    "End the scheduled backups of the cluster; existing ones are kept",
+)
+.answers(204);
+
+/// A request for a backup into the bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ClusterBackupRequest {
+    /// The passphrase that restoring this backup and later ones needs. Required the first time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub passphrase: Option<Secret>,
+    /// The time between two backups from now on. If omitted, the schedule stays as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub every: Option<Span>,
+}
+
+/// The cluster's backups in the bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ClusterBackupsView {
+    /// The time between two scheduled backups.
+    pub every: Option<Span>,
+    /// True once a passphrase was chosen.
+    pub has_passphrase: bool,
+    /// True while an ordered backup is being made.
+    pub is_ordered: bool,
+    /// Why the last attempt failed.
+    pub failure: Option<String>,
+    /// The backups, newest first.
+    pub backups: Vec<ClusterBackupView>,
+}
+
+/// A backup in the bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ClusterBackupView {
+    /// The object, as `s3://BUCKET/KEY`.
+    pub url: String,
+    /// When it was made.
+    pub at: Timestamp,
+    /// Its size in bytes.
+    pub size: u64,
+}

@@ -1,0 +1,152 @@
+//! DNS providers: a real name server for RFC 2136, moto for Route 53, and stand-ins for the two that cannot be started.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use integration::{DevOptions, DevProcess, PmOutput, PortRange, eventually};
+use tokio::net::TcpStream;
+
+use super::authority::{Authority, run};
+use super::{ANY, until};
+
+/// The TSIG key, in base64.
+const KEY: &str = "c2VjcmV0IG9mIHRoZSB0ZXN0IHpvbmUsIDMyIGJ5dGU=";
+/// Another client is waiting for the TXT record.
+const ZONE: &str = "$TTL 60\n@ SOA ns admin 1 60 60 60 60\n@ NS ns\nns A 127.0.0.1\n_acme-challenge.shops TXT foreign\n";
+
+async fn set(dev: &DevProcess, words: &str, secret: &str) -> Result<PmOutput> {
+    let arguments: Vec<&str> = ["cert", "dns"]
+        .into_iter()
+        .chain(words.split(' '))
+        .collect();
+    PmOutput::with_input(&dev.config_home(), &arguments, secret).await
+}
+
+async fn listens(port: u16) -> Result<()> {
+    let look = || async { TcpStream::connect(("127.0.0.1", port)).await.ok().map(drop) };
+    eventually("the server listens", look).await
+}
+
+#[tokio::test]
+async fn a_wildcard_gets_its_certificate_through_signed_updates() -> Result<()> {
+    if !Authority::is_possible()? {
+        return Ok(());
+    }
+    let options = DevOptions {
+        deploy: Some(Path::new(env!("CARGO_MANIFEST_DIR")).join("../manifests/hello")),
+        ..DevOptions::default()
+    };
+    let dev = DevProcess::start_with(options).await?;
+    let (place, ports) = (dev.directory(), PortRange::take()?);
+    let (port, directory) = (*ports.ports().start(), place.display());
+    let configuration = format!(
+        "server:\n  listen: 127.0.0.1@{port}\n  rundir: {directory}\ndatabase:\n  storage: {directory}\n\
+         key:\n  - id: acme\n    algorithm: hmac-sha256\n    secret: {KEY}\n\
+         acl:\n  - id: acme\n    key: acme\n    action: update\n\
+         zone:\n  - domain: example.test\n    file: {directory}/zone\n    acl: acme\n"
+    );
+    fs::write(place.join("knot.conf"), configuration)?;
+    fs::write(place.join("zone"), ZONE)?;
+    let _knot = run(place, "knotd", &["-c", "knot.conf"])?;
+    let records = async || {
+        let mut query = tokio::process::Command::new("kdig");
+        query.args(["@127.0.0.1", "+tcp", "+short", "-p", &port.to_string()]);
+        let output = query
+            .args(["_acme-challenge.shops.example.test", "TXT"])
+            .output()
+            .await;
+        String::from_utf8(output.ok()?.stdout)
+            .ok()
+            .filter(|found| !found.is_empty())
+    };
+    eventually("the zone is loaded", records).await?;
+    let authority = Authority::start_with(&dev, 3600, Some(port)).await?;
+    authority.is_used_by(&dev).await?;
+
+    let words = format!("Example.test RFC2136 --server 127.0.0.1:{port} --key-id acme");
+    let refused = set(&dev, &words, "d3Jvbmc=").await?.failure()?;
+    set(&dev, &words, &format!("{KEY}\r\n")).await?.success()?;
+    eventually("the sample is there", || async {
+        dev.application("hello").await.ok()
+    })
+    .await?;
+    dev.pm(&["domain", "add", "hello", ANY]).await?.success()?;
+
+    ensure!(refused.stderr.contains("check the key"), "{refused:?}");
+    eventually("the wildcard has a certificate", || async {
+        until(&dev, ANY).await.ok()?
+    })
+    .await?;
+    ensure!(records().await.as_deref() == Some("\"foreign\"\n"));
+    dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn records_come_and_go_at_providers_and_those_of_others_stay() -> Result<()> {
+    let moto = std::env::home_dir()
+        .context("a home directory")?
+        .join(".cache/paasmaker/moto/bin/python");
+    if !moto.exists() {
+        ensure!(std::env::var_os("CI").is_none(), "moto is missing");
+        println!("SKIPPED: moto is not installed; .ci/run shows how");
+        return Ok(());
+    }
+    let (dev, ports) = (DevProcess::start().await?, PortRange::take()?);
+    let port = *ports.ports().start();
+    let script = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/it/certificates/providers.py"
+    );
+    let mut servers = tokio::process::Command::new(moto);
+    let servers = servers
+        .args([script, &port.to_string()])
+        .current_dir(dev.directory());
+    let _servers = servers.kill_on_drop(true).spawn()?;
+    listens(port).await?;
+
+    for (provider, port) in [
+        ("cloudflare", port),
+        ("hetzner", port),
+        ("route53 --key-id AKIA1", port + 1),
+    ] {
+        let words = |zone| format!("{zone} {provider} --endpoint http://127.0.0.1:{port}");
+        set(&dev, &words("example.test"), "right-4711")
+            .await?
+            .success()?;
+        let refused = set(&dev, &words("other.test"), "right-4711")
+            .await?
+            .failure()?;
+        ensure!(refused.stderr.contains("zone"), "{refused:?}");
+    }
+    let words = format!("example.test cloudflare --endpoint http://127.0.0.1:{port}");
+    let refused = set(&dev, &words, "wrong-4711").await?.failure()?.stderr;
+
+    ensure!(
+        refused.contains("Invalid access token") && !refused.contains("4711"),
+        "{refused}"
+    );
+    let history = reqwest::Client::builder()
+        .no_proxy()
+        .build()?
+        .get(format!("http://127.0.0.1:{port}/history"));
+    let history: Vec<String> = history.send().await?.json().await?;
+    let expected = ["cloudflare", "hetzner", "route53"].map(|name| {
+        [
+            format!(r#"{name}: "foreign" "paasmaker-test""#),
+            format!(r#"{name}: "foreign""#),
+        ]
+    });
+    ensure!(history == expected.concat(), "{history:?}");
+    ensure!(dev.pm(&["cert", "dns"]).await?.stdout.contains("route53"));
+    set(&dev, "example.test none", "").await?.success()?;
+    ensure!(
+        !dev.pm(&["cert", "dns"])
+            .await?
+            .stdout
+            .contains("example.test")
+    );
+    dev.passed();
+    Ok(())
+}

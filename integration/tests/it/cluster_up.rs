@@ -1,0 +1,427 @@
+//! `pm up`, `pm cluster upgrade` and `pm cluster backup`, on servers that have nothing but systemd and `sshd`.
+
+mod servers;
+
+use std::fs;
+use std::net::SocketAddr;
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, ensure};
+use common::api::{ClusterStatus, MemberPart};
+use integration::{Connection, Load, Released, eventually};
+
+use self::servers::Servers;
+use crate::databases::bucket::{ACCESS_KEY, SECRET, serve_at};
+
+const HELLO: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../manifests/hello");
+const PACKAGING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging");
+/// A site that shows the file `note` of its directory, as it was at the start.
+const NOTES: &str = r#"
+manifest: {format: 1}
+application: {name: notes}
+instances:
+  - name: web
+    startup:
+      - {plugin: paasmaker.startup.shell, parameters: {commands: ["touch /data/files/note", "cp /data/files/note site/note.txt"]}}
+    runtime: {plugin: paasmaker.runtime.static, version: 1, parameters: {document_root: site}}
+services:
+  - {name: files, plugin: paasmaker.service.filesystem}
+"#;
+
+/// The number of additional upgrades; none without `PM_TEST_ROUNDS`.
+fn rounds() -> u32 {
+    let given = std::env::var("PM_TEST_ROUNDS").ok();
+    given.and_then(|rounds| rounds.parse().ok()).unwrap_or(0)
+}
+
+fn ensure_contains(text: &str, expected: &[&str]) -> Result<()> {
+    for part in expected {
+        ensure!(text.contains(part), "`{part}` is missing in:\n{text}");
+    }
+    Ok(())
+}
+
+/// Runs the commands that a message suggests for a firewall.
+async fn open_firewall(servers: &Servers, server: &str, message: &str) -> Result<()> {
+    let commands: Vec<&str> = message
+        .lines()
+        .filter(|line| line.contains("nft insert"))
+        .collect();
+    ensure!(!commands.is_empty(), "{message}");
+    servers
+        .run(&format!("ssh {server} '{}'", commands.join("\n")))
+        .await
+        .map(drop)
+}
+
+async fn close_firewall(servers: &Servers, server: &str, open: &str) -> Result<()> {
+    let rules = format!(
+        "table inet filter {{ chain input {{ type filter hook input priority 0; policy drop; \
+         iif lo accept; ct state established accept; tcp dport {{ {open} }} accept; }}; }}"
+    );
+    servers
+        .run(&format!("echo '{rules}' | ssh {server} nft -f -"))
+        .await
+        .map(drop)
+}
+
+async fn status(servers: &Servers) -> Result<ClusterStatus> {
+    servers
+        .try_run("pm cluster status --format json")
+        .await?
+        .answered()?
+        .json()
+}
+
+#[tokio::test]
+async fn an_empty_server_serves_an_application_and_later_gets_a_domain() -> Result<()> {
+    let Some(servers) = Servers::boot(1).await? else {
+        return Ok(());
+    };
+    let generated = format!("web.hello.default.{}", servers.hostname(1));
+
+    let begun = Instant::now();
+    let said = servers.run("pm up one").await?;
+    servers.run(&format!("pm deploy {HELLO}")).await?;
+    servers.serves(1, (&generated, "/"), "Hello").await?;
+    println!(
+        "from nothing to the first response: {:?}\n{said}",
+        begun.elapsed()
+    );
+    let console = format!("Console  https://paasmaker.{}/", servers.hostname(1));
+    ensure_contains(
+        &said,
+        &[
+            &console,
+            "package git on one",
+            "HTTP     works",
+            "HTTPS    works, but browsers warn",
+        ],
+    )?;
+
+    let state = "ssh one 'systemctl show -p MainPID paasmaker; ls -i /usr/local/bin/pm'; pm token list | wc -l";
+    let before = servers.run(state).await?;
+    let again = servers.run("pm up one").await?;
+    ensure!(!again.contains("one: "), "{again}");
+    ensure!(servers.run(state).await? == before);
+    ensure_contains(
+        &servers.run("ssh one 'pm up && pm status'").await?,
+        &["hello"],
+    )?;
+
+    servers
+        .run("pm user invite laura --role viewer; pm user key add key.pub --user laura")
+        .await?;
+    ensure_contains(&servers.run("ssh -p 2222 pm@one status").await?, &["hello"])?;
+
+    let load = Load::start(servers.port(1, 80), &generated, 2);
+    load.wait_for(10).await?;
+    servers.run("pm cluster hostname apps.example.test").await?;
+    servers
+        .serves(1, ("web.hello.default.apps.example.test", "/"), "Hello")
+        .await?;
+    for hostname in ["apps.example.test", &servers.hostname(1)] {
+        servers
+            .serves(1, (&format!("paasmaker.{hostname}"), "/readyz"), "ready")
+            .await?;
+    }
+    load.stop().await.all_answered()
+}
+
+#[tokio::test]
+async fn interrupted_runs_firewalls_and_nginx_do_not_prevent_three_pacemakers() -> Result<()> {
+    let Some(servers) = Servers::boot(3).await? else {
+        return Ok(());
+    };
+    close_firewall(&servers, "one", "22").await?;
+    close_firewall(&servers, "two", "22, 4250").await?;
+    let nginx = format!(
+        "ip netns exec {} nginx -e stderr -c $PWD/nginx.conf",
+        servers.network.namespace(3)
+    );
+    let configure = |server: &str| {
+        let text = format!(
+            "pid {}/nginx.pid; events {{}} http {{ access_log off; {server}\n}}",
+            servers.directory().display()
+        );
+        fs::write(servers.directory().join("nginx.conf"), text)
+    };
+    configure("server { listen 80; }")?;
+    servers.run(&format!("{nginx} >/dev/null 2>&1")).await?;
+
+    // Each run is killed, with its `ssh`, as soon as it has begun a step.
+    for step in ["uploading", "creating"] {
+        let line = format!(
+            "setsid pm up one 2>log & until grep -qs {step} log; do kill -0 $!; done; kill -9 -- -$!; rm log"
+        );
+        servers.run(&line).await?;
+    }
+    for blocked in ["one", "one", "two"] {
+        let error = servers
+            .try_run("pm up one two three")
+            .await?
+            .failure()?
+            .stderr;
+        ensure_contains(&error, &["A firewall", blocked])?;
+        let (_, from_there) = error
+            .split_once(&format!(" {blocked}. Open"))
+            .context(error.clone())?;
+        open_firewall(
+            &servers,
+            blocked,
+            from_there.split("A firewall").next().unwrap_or_default(),
+        )
+        .await?;
+    }
+    let said = servers.run("pm up one two three").await?;
+
+    let members = status(&servers).await?.members;
+    ensure!(
+        members
+            .iter()
+            .filter(|one| one.part == MemberPart::Voter)
+            .count()
+            == 3,
+        "{members:?}"
+    );
+    ensure_contains(
+        &said,
+        &[
+            "two is behind a firewall that blocks visitors",
+            "three uses port 4253",
+        ],
+    )?;
+    open_firewall(&servers, "two", &said).await?;
+    let server = said.lines().skip_while(|line| line.trim() != "server {");
+    let server: Vec<&str> = server.take_while(|line| line.starts_with("    ")).collect();
+    configure(&server.join("\n"))?;
+    servers
+        .run(&format!("{nginx} -s reload; pm deploy {HELLO}"))
+        .await?;
+    let host = format!("web.hello.default.{}", servers.hostname(1));
+    for machine in 1..=3 {
+        servers.serves(machine, (&host, "/"), "Hello").await?;
+    }
+    Ok(())
+}
+
+/// Upgrades three machines while each gets requests, of which none may fail.
+async fn upgrade_under(servers: &Servers, load: fn(SocketAddr, &str) -> Load) -> Result<String> {
+    let host = "web.hello.default.example.test";
+    let loads = [1, 2, 3].map(|machine| load(servers.port(machine, 80), host));
+    let said = servers.run("pm cluster upgrade").await?;
+    for load in loads {
+        load.wait_for(100).await?;
+        load.stop().await.all_answered()?;
+    }
+    Ok(said)
+}
+
+#[tokio::test]
+async fn the_released_program_is_upgraded_without_losing_a_request() -> Result<()> {
+    let Some(servers) = Servers::boot(4).await? else {
+        return Ok(());
+    };
+    let Some(released) = Released::SECOND.program(servers.directory())? else {
+        return Ok(());
+    };
+    let api = servers.port(1, 4250);
+    let by_hand = format!(
+        r#"old={}
+        for server in one two three; do
+            ssh $server 'cat >/usr/local/bin/pm; chmod +x /usr/local/bin/pm' <$old
+            ssh $server 'cat >/etc/systemd/system/paasmaker.service' <{PACKAGING}/paasmaker.service
+            echo 'router_port: 80' | ssh $server 'mkdir /etc/paasmaker; cat >/etc/paasmaker/paasmaker.yml'
+        done
+        ssh one 'pm cluster init --hostname example.test && systemctl start paasmaker'
+        mkdir -p .config/paasmaker; ssh one cat .config/paasmaker/login.json >.config/paasmaker/login.json
+        until $old --url https://{api} node list; do :; done
+        for server in two three; do
+            token=$($old cluster token --roles pacemaker,heart,router | grep -o '[^ ]*$')
+            echo "join: $token" | ssh $server 'cat >>/etc/paasmaker/paasmaker.yml; systemctl start paasmaker'
+        done"#,
+        released.display()
+    );
+    servers.run(&by_hand).await?;
+    eventually("three pacemakers vote", || async {
+        let members = status(&servers).await.ok()?.members;
+        (members
+            .iter()
+            .filter(|one| one.part == MemberPart::Voter)
+            .count()
+            == 3)
+            .then_some(())
+    })
+    .await?;
+    servers
+        .run(&format!(
+            "{0} deploy {HELLO}; {0} scale hello web=3",
+            released.display()
+        ))
+        .await?;
+    let before = status(&servers).await?;
+
+    // The released router closes kept connections without notice.
+    let said = upgrade_under(&servers, Load::start_without_keep_alive).await?;
+
+    let last = said.lines().rfind(|line| line.contains("upgrading"));
+    let leader = before.leader.context("a leader")?;
+    let expected = format!("node {leader} from 0.1.0 to 0.1.0+");
+    ensure_contains(last.unwrap_or_default(), &[&expected])?;
+    ensure!(status(&servers).await?.protocol > before.protocol);
+    ensure_contains(&servers.run("pm cluster upgrade").await?, &["already runs"])?;
+
+    for _ in 0..rounds() {
+        servers.run("echo newer >>bin/pm").await?;
+        upgrade_under(&servers, |router, host| Load::start(router, host, 4)).await?;
+    }
+
+    ensure_contains(&servers.run("pm up --add four").await?, &["4 machines"])?;
+    ensure!(status(&servers).await?.members.len() == 3);
+    servers
+        .serves(4, ("web.hello.default.example.test", "/"), "Hello")
+        .await
+}
+
+#[tokio::test]
+async fn an_upgrade_stops_at_a_machine_that_does_not_come_back_and_says_how_to_go_back()
+-> Result<()> {
+    if rounds() == 0 {
+        return Ok(());
+    }
+    let Some(servers) = Servers::boot(2).await? else {
+        return Ok(());
+    };
+    servers
+        .run(&format!(
+            "pm up one two; pm deploy {HELLO}; echo newer >>bin/pm"
+        ))
+        .await?;
+    let state = "ssh one sha256sum /usr/local/bin/pm";
+    let before = servers.run(state).await?;
+    // Stands for a new program that does not work on this machine.
+    let refusal =
+        r"[Service]\nExecStartPre=sh -c \x22! tail -c 6 /usr/local/bin/pm | grep -q newer\x22\n";
+    let units = "/etc/systemd/system/paasmaker.service.d";
+    servers
+        .run(&format!(
+            "printf '{refusal}' | ssh two 'mkdir {units}; cat >{units}/refusal.conf'"
+        ))
+        .await?;
+
+    let error = servers
+        .try_run("pm cluster upgrade")
+        .await?
+        .failure()?
+        .stderr;
+
+    ensure!(
+        servers.run(state).await? == before,
+        "the leader was changed"
+    );
+    let (_, back) = error
+        .split_once("on two, as root: ")
+        .context(error.clone())?;
+    fs::write(
+        servers.directory().join("back"),
+        back.lines().next().unwrap_or_default(),
+    )?;
+    servers.run("ssh two sh <back").await?;
+    servers
+        .serves(
+            2,
+            (&format!("web.hello.default.{}", servers.hostname(1)), "/"),
+            "Hello",
+        )
+        .await
+}
+
+#[tokio::test]
+async fn a_cluster_and_its_data_come_back_after_every_machine_is_lost() -> Result<()> {
+    let Some(servers) = Servers::boot(3).await? else {
+        return Ok(());
+    };
+    let place = servers.directory();
+    fs::create_dir_all(place.join("notes/site"))?;
+    fs::write(place.join("notes/site/index.html"), "notes")?;
+    fs::write(place.join("notes/manifest.yml"), NOTES)?;
+    fs::create_dir_all(place.join("buckets/backups"))?;
+    let bucket = serve_at(&place.join("buckets"), servers.network.observer()).await?;
+    let said = servers
+        .run(&format!(
+            r#"pm up one
+            pm deploy notes
+            echo hush-4711 | pm env set notes TOKEN
+            pm run notes -- sh -c 'echo remember >/data/files/note'
+            pm service backup notes files
+            pm cluster backup cluster.tar
+            echo "{SECRET}" | pm service store s3://backups/cluster --endpoint http://{bucket} --access-key {ACCESS_KEY}
+            echo 'a long passphrase' | pm cluster backup --every 1d
+            cp buckets/backups/cluster/clusters/*/*.tar locked.tar
+            grep -q 'PRIVATE KEY' cluster.tar
+            if grep -q 'PRIVATE KEY\|hush-4711' locked.tar; then exit 1; fi
+            pm run notes -- sh -c 'echo more >>/data/files/note'
+            pm service backup notes files"#
+        ))
+        .await?;
+    ensure_contains(
+        &said,
+        &[
+            "Wrote and checked cluster.tar",
+            "s3://backups/cluster/clusters/",
+        ],
+    )?;
+    for (line, why) in [
+        ("pm up two --restore cluster.tar --yes", "still running"),
+        (
+            "pm up one --restore cluster.tar --yes",
+            "may have newer data",
+        ),
+        (
+            "head -c -2000 cluster.tar >half.tar; pm up two --restore half.tar --yes",
+            "incomplete",
+        ),
+        (
+            "echo 'another passphrase' | pm up two --restore locked.tar --yes",
+            "passphrase is wrong",
+        ),
+    ] {
+        ensure_contains(&servers.try_run(line).await?.failure()?.stderr, &[why])?;
+    }
+    servers.network.cut_power(&[1])?;
+
+    let restore = "echo 'a long passphrase' | pm up two three --restore locked.tar --yes";
+    let said = servers.run(restore).await?;
+
+    ensure_contains(
+        &said,
+        &[
+            "removing the lost node 1",
+            "restored `files` of `notes`",
+            "2 machines",
+        ],
+    )?;
+    let host = format!("web.notes.default.{}", servers.hostname(2));
+    // The last line is in a backup that is newer than the cluster's.
+    servers
+        .serves(3, (&host, "/note.txt"), "remember\nmore")
+        .await?;
+    ensure_contains(
+        &servers.run("pm run notes -- printenv TOKEN").await?,
+        &["hush-4711"],
+    )?;
+    // A second run must not replace what was written since.
+    servers
+        .run("pm run notes -- sh -c 'echo later >/data/files/note'")
+        .await?;
+    ensure_contains(
+        &servers.try_run(restore).await?.failure()?.stderr,
+        &["may have newer data"],
+    )?;
+    servers.run("pm up two three; pm restart notes").await?;
+    let mut connection = Connection::open(servers.port(2, 80)).await?;
+    ensure_contains(
+        &connection.get(&host, "/note.txt").await?.text(),
+        &["later"],
+    )
+}

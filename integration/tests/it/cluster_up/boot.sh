@@ -1,0 +1,21 @@
+# Boots a server in a network namespace: `boot.sh DEBIAN_ROOT DIRECTORY NAMESPACE PUBLIC_KEY`. Needs its own mounts.
+set -euo pipefail
+debian=$1 place=$2 name=$3 root=$2/root
+mkdir -p "$place"/{upper,work,root,data}
+mount -t overlay overlay -o "lowerdir=$debian,upperdir=$place/upper,workdir=$place/work" "$root"
+# Sandboxes put overlays on it, so it cannot be one itself.
+mkdir -p "$root/var/lib/paasmaker"
+mount --bind "$place/data" "$root/var/lib/paasmaker"
+install -D -m 600 "$4" "$root/root/.ssh/authorized_keys"
+echo "$name" >"$root/etc/hostname"
+
+# Each systemd needs a control group of its own, wherever this machine mounts their hierarchies.
+for hierarchy in /sys/fs/cgroup /sys/fs/cgroup/{systemd,unified}; do
+    [ -e "$hierarchy/cgroup.procs" ] || continue
+    [ ! -d "$hierarchy/$name" ] || find "$hierarchy/$name" -depth -type d -exec rmdir {} +
+    mkdir "$hierarchy/$name"
+    echo $$ >"$hierarchy/$name/cgroup.procs"
+done
+# A real server has no filter for system calls.
+SYSTEMD_SECCOMP=0 exec systemd-nspawn --quiet --boot --directory="$root" --machine="$name" --network-namespace-path="/run/netns/$name" \
+    --register=no --keep-unit --console=pipe --capability=all --link-journal=no --resolv-conf=off 2>&1

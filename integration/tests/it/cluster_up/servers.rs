@@ -1,0 +1,167 @@
+//! Empty servers: a root from `debootstrap` with systemd and `sshd`, each in its own network namespace.
+
+use std::fs::{self, File};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use anyhow::{Context as _, Result, ensure};
+use integration::{Connection, Network, PmOutput, eventually, network_or_skip, pm_program};
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+
+use crate::support::typed;
+
+/// The wildcard DNS service of the tests. Only the user's own list of hosts has its names.
+pub(super) const WILDCARD_DNS: &str = "wildcard.test";
+
+/// Servers that are called `one`, `two` and so on, and the computer of their administrator.
+pub(super) struct Servers {
+    pub(super) network: Network,
+    _machines: Vec<Child>,
+    directory: TempDir,
+}
+
+/// The root that `.ci/run` creates; none, with a notice, if it is missing.
+fn debian() -> Result<Option<PathBuf>> {
+    let home = std::env::home_dir().context("there is a home directory")?;
+    let root = home.join(".cache/paasmaker/debian-server");
+    if root.exists() && Path::new("/usr/bin/systemd-nspawn").exists() {
+        return Ok(Some(root));
+    }
+    ensure!(
+        std::env::var_os("CI").is_none(),
+        "{} is missing",
+        root.display()
+    );
+    println!(
+        "SKIPPED: this needs systemd-nspawn and {}; .ci/run creates it",
+        root.display()
+    );
+    Ok(None)
+}
+
+impl Servers {
+    /// Boots up to four servers; none where that is impossible.
+    pub(super) async fn boot(count: u8) -> Result<Option<Self>> {
+        let (Some(debian), Some(network)) = (debian()?, network_or_skip(count)?) else {
+            return Ok(None);
+        };
+        let directory = tempfile::tempdir()?;
+        let place = directory.path();
+        let (mut config, mut hosts) = (String::new(), String::new());
+        for (machine, name) in (1..=count).zip(["one", "two", "three", "four"]) {
+            let address = network.address(machine);
+            config += &format!("Host {name}\nHostName {address}\n");
+            hosts += &format!("{address} paasmaker.{}\n", hostname(&network, machine));
+        }
+        config += "Host *\nUser root\nBatchMode yes\nLogLevel error\nStrictHostKeyChecking no\nUserKnownHostsFile /dev/null\n";
+        config += &format!("IdentitiesOnly yes\nIdentityFile {}/key\n", place.display());
+        fs::write(place.join("ssh_config"), config)?;
+        fs::write(place.join("hosts"), hosts)?;
+        // Without its debugging information, there is less to upload.
+        let program = pm_program()?;
+        let line = format!(
+            "ssh-keygen -qt ed25519 -N '' -f key; mkdir bin; strip -o bin/pm '{}'",
+            program.display()
+        );
+        typed(Command::new("bash"), place, &line).await?.success()?;
+
+        let mut machines = Vec::new();
+        for machine in 1..=count {
+            let (namespace, gateway) = (network.namespace(machine), network.observer());
+            let route = format!("ip -n {namespace} route add default via {gateway}");
+            typed(Command::new("bash"), place, &route)
+                .await?
+                .success()?;
+            let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/cluster_up/boot.sh");
+            let mut boot = Command::new("unshare");
+            boot.args(["--mount", "bash"])
+                .args([&script, &debian, &place.join(&namespace)]);
+            boot.arg(&namespace).arg(place.join("key.pub"));
+            let log = File::create(place.join(format!("{namespace}.log")))?;
+            machines.push(
+                boot.stdin(Stdio::null())
+                    .stdout(log)
+                    .kill_on_drop(true)
+                    .spawn()?,
+            );
+        }
+        for machine in 1..=count {
+            let sshd = (network.address(machine), 22);
+            eventually("sshd listens", || async {
+                tokio::net::TcpStream::connect(sshd).await.ok()
+            })
+            .await?;
+        }
+        Ok(Some(Self {
+            network,
+            _machines: machines,
+            directory,
+        }))
+    }
+
+    /// The administrator's working directory.
+    pub(super) fn directory(&self) -> &Path {
+        self.directory.path()
+    }
+
+    /// Runs a command line on the administrator's computer.
+    pub(super) async fn try_run(&self, line: &str) -> Result<PmOutput> {
+        let place = self.directory();
+        let mut command = Command::new("unshare");
+        command
+            .args(["--mount", "bash"])
+            .env_clear()
+            .env("HOME", place);
+        command.env(
+            "PATH",
+            format!("{}/bin:/usr/sbin:/usr/bin:/sbin:/bin", place.display()),
+        );
+        command
+            .env("PM_SSH_CONFIG", place.join("ssh_config"))
+            .env("PM_WILDCARD_DNS", WILDCARD_DNS);
+        let prelude =
+            r#"mount --bind hosts /etc/hosts; ssh() { command ssh -F "$PM_SSH_CONFIG" "$@"; }"#;
+        typed(command, place, &format!("{prelude}\n{line}")).await
+    }
+
+    /// The same for one that must succeed. Returns all of its output.
+    pub(super) async fn run(&self, line: &str) -> Result<String> {
+        let output = self
+            .try_run(line)
+            .await?
+            .success()
+            .context(line.to_owned())?;
+        Ok(output.stderr + &output.stdout)
+    }
+
+    /// The hostname of a cluster that begins on this machine.
+    pub(super) fn hostname(&self, machine: u8) -> String {
+        hostname(&self.network, machine)
+    }
+
+    pub(super) fn port(&self, machine: u8, port: u16) -> SocketAddr {
+        (self.network.address(machine), port).into()
+    }
+
+    /// Waits until a machine responds to a request for `host` and `path` with this text.
+    pub(super) async fn serves(
+        &self,
+        machine: u8,
+        (host, path): (&str, &str),
+        text: &str,
+    ) -> Result<()> {
+        let look = || async {
+            let mut connection = Connection::open(self.port(machine, 80)).await.ok()?;
+            let response = connection.get(host, path).await.ok()?;
+            (response.status == 200 && response.text().contains(text)).then_some(())
+        };
+        eventually(&format!("{host}{path} has `{text}`"), look).await
+    }
+}
+
+fn hostname(network: &Network, machine: u8) -> String {
+    let address = network.address(machine).to_string().replace('.', "-");
+    format!("{address}.{WILDCARD_DNS}")
+}

@@ -1,0 +1,300 @@
+//! `pm` over SSH, with OpenSSH as the client.
+
+use std::fs;
+use std::process::Stdio;
+
+use anyhow::{Context as _, Result, ensure};
+use common::api::ssh_keys::{SESSION_COMMAND, SESSION_VERB};
+use integration::{DevOptions, DevProcess, PmOutput, PortRange, TestApp, pm_program};
+use tokio::process::Command;
+
+use crate::databases::{POSTGRES, application};
+use crate::support::{body, deploy, typed};
+
+/// Commands that only have to succeed.
+const VERBS: &[&str] = &[
+    "status",
+    "top --format json",
+    "release list site",
+    "version list site",
+    "service list",
+    "offer list",
+    "domain list site",
+    "cert list",
+    "cert dns",
+    "logs site",
+    "log-drain list site",
+    "job list",
+    "cron list site",
+    "route list",
+    "runtime list",
+    "console",
+    "why site",
+    "notify list",
+    "user show",
+    "user key list",
+    "token create ci",
+    "audit",
+    "workspace list",
+    "cluster hostname",
+    "cluster disk",
+    "node list",
+    "completions bash",
+    "restart site",
+    "rollback site",
+];
+
+/// A cluster with two users who have keys: `ada` may do everything, and `laura` nothing yet.
+struct Office {
+    dev: DevProcess,
+    ports: PortRange,
+}
+
+impl Office {
+    async fn open() -> Result<Self> {
+        let ports = PortRange::take()?;
+        let port = *ports.ports().start();
+        let options = DevOptions {
+            ssh_port: Some(port),
+            ..DevOptions::default()
+        };
+        let dev = DevProcess::start_with(options).await?;
+        let config = format!(
+            "Host *\nHostName 127.0.0.1\nPort {port}\nUser pm\nBatchMode yes\nLogLevel error\nIdentitiesOnly yes\n\
+             StrictHostKeyChecking accept-new\nUserKnownHostsFile {0}/known_hosts\nIdentityFile {0}/%n\n",
+            dev.directory().display()
+        );
+        fs::write(dev.directory().join("ssh_config"), config)?;
+        let office = Self { dev, ports };
+        let users = "ssh-keygen -qt ed25519 -N '' -f ada; ssh-keygen -qt rsa -b 2048 -N '' -f laura
+            pm user invite ada --role admin; pm user key add ada.pub --user ada";
+        office.run(users).await?;
+        Ok(office)
+    }
+
+    /// Runs a command line, in which `ssh ada` uses the key of that user.
+    async fn try_run(&self, line: &str) -> Result<PmOutput> {
+        let (place, mut command) = (self.dev.directory(), Command::new("bash"));
+        let ssh = format!("ssh -F {}/ssh_config", place.display());
+        command
+            .env("XDG_CONFIG_HOME", self.dev.config_home())
+            .env("GIT_SSH_COMMAND", &ssh);
+        let program = pm_program()?;
+        let prelude = format!(
+            r#"pm() {{ '{}' "$@"; }}; ssh() {{ command {ssh} "$@"; }}"#,
+            program.display()
+        );
+        typed(command, place, &format!("{prelude}\n{line}")).await
+    }
+
+    async fn run(&self, line: &str) -> Result<String> {
+        let output = self.try_run(line).await?.success();
+        Ok(output.context(line.to_owned())?.stdout)
+    }
+
+    async fn prints(&self, line: &str, part: &str) -> Result<()> {
+        let output = self.run(line).await?;
+        ensure!(output.contains(part), "{line}: {output}");
+        Ok(())
+    }
+
+    async fn refuses(&self, line: &str, why: &str) -> Result<()> {
+        let output = self.try_run(line).await?;
+        ensure!(
+            output.code != Some(0) && output.stderr.contains(why),
+            "{line}: {output:?}"
+        );
+        Ok(())
+    }
+
+    /// A query through a port that `user` forwards to the database of an application.
+    fn query(&self, user: &str, application: &str, sql: &str) -> String {
+        let port = self.ports.ports().start() + 1;
+        format!(
+            r#"url=$(ssh ada service tunnel {application} --port {port} | tail -n 1)
+            ssh {user} -v -fNM -S control -L {port}:db.{application}:5432 >/dev/null 2>forwarding
+            trap 'ssh {user} -S control -O exit; cat forwarding >&2' EXIT
+            psql "$url" -Atc '{sql}'"#
+        )
+    }
+}
+
+#[tokio::test]
+async fn verbs_work_over_ssh_in_pipes_and_on_a_terminal() -> Result<()> {
+    let office = Office::open().await?;
+    let site = TestApp::site("site", "first")?;
+    let git = format!(
+        "git -C '{}' -c user.name=Ada -c user.email=ada@example.test",
+        site.argument()?
+    );
+
+    office.run(&format!("{git} init -qb main; {git} add .; {git} commit -qm one; {git} archive HEAD | ssh ada deploy site")).await?;
+    ensure!(body(&office.dev, "site").await? == "first");
+    site.file("site/index.html", "second")?;
+    office
+        .run(&format!("{git} commit -qam two; {git} push ada:site main"))
+        .await?;
+    ensure!(body(&office.dev, "site").await? == "second");
+
+    let bytes = "head -c 20M /dev/urandom >noise; ssh ada run site -- cat <noise | cmp - noise";
+    office.run(bytes).await?;
+    let failed = office
+        .try_run(r#"ssh ada "run site -- sh -c 'echo \$0 >&2; exit 7' 'a b;c'""#)
+        .await?;
+    ensure!(
+        (failed.code, failed.stderr.trim()) == (Some(7), "a b;c"),
+        "{failed:?}"
+    );
+    let terminal = office
+        .run("echo 'echo $((6 * 7)); exit' | ssh -tt ada run site -- sh")
+        .await?;
+    ensure!(terminal.contains("42"), "{terminal}");
+    office
+        .run("ssh -tt ada run site -- test -t 0 -a -t 1")
+        .await?;
+    office
+        .run("echo hush | ssh ada env set site TOKEN; ssh ada cert authority cluster")
+        .await?;
+    office
+        .run("echo COLOR=blue | ssh ada env import site -; ssh ada scale site web=2")
+        .await?;
+    office.prints("ssh ada pm env list site", "COLOR").await?;
+    office.prints("ssh ada", "Usage: pm").await?;
+    for verb in VERBS {
+        office.run(&format!("ssh ada {verb}")).await?;
+    }
+
+    input_that_is_cut_changes_nothing(&office).await?;
+
+    let data = office.dev.data().join("secrets.json");
+    for (line, why) in [
+        (
+            format!("ssh ada env import site {}", data.display()),
+            "could not read",
+        ),
+        ("ssh ada agent".to_owned(), "which a session does not have"),
+        ("ssh ada shim".to_owned(), "unrecognized subcommand"),
+        (
+            "ssh ada cluster backup file.tar".to_owned(),
+            "would be deleted",
+        ),
+        ("ssh ada deploy site".to_owned(), "there is none"),
+        ("ssh ada delete site".to_owned(), "not a terminal"),
+    ] {
+        office.refuses(&line, why).await?;
+    }
+    office.run("echo site | ssh -tt ada delete site").await?;
+    office.dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_key_opens_only_what_its_user_may_see() -> Result<()> {
+    let office = Office::open().await?;
+    for name in ["shop", "payroll"] {
+        deploy(&office.dev, &application(name, POSTGRES, "true")?).await?;
+    }
+    office
+        .refuses("ssh laura status", "Permission denied")
+        .await?;
+    office
+        .refuses("pm user key add laura --user ada", "private key")
+        .await?;
+    office
+        .run("pm user invite laura --app shop; ssh ada user key add - --user laura <laura.pub")
+        .await?;
+
+    office.run("echo 'create table t (a text); insert into t values ($$kept$$);' | ssh laura service import shop").await?;
+    office
+        .prints("ssh laura service export shop", "kept")
+        .await?;
+    office
+        .prints("echo 'table t;' | ssh laura service shell shop", "kept")
+        .await?;
+    let query = office.query("laura", "shop", "table t");
+    office.prints(&query, "kept").await?;
+
+    ensure!(
+        !office
+            .run("ssh laura status; ssh laura service list")
+            .await?
+            .contains("payroll")
+    );
+    ensure!(!office.run("ssh laura user key list").await?.contains("ada"));
+    let api = office.dev.api()?.trim_start_matches("http://");
+    for (line, why) in [
+        (
+            "ssh laura service export payroll".to_owned(),
+            "no application",
+        ),
+        ("ssh laura run payroll -- true".to_owned(), "no application"),
+        (
+            "ssh laura user key add - --user ada <laura.pub".to_owned(),
+            "ask an administrator",
+        ),
+        (
+            office.query("laura", "payroll", "select 1"),
+            "administratively prohibited",
+        ),
+        (
+            format!("ssh laura -v -W {api}"),
+            "administratively prohibited",
+        ),
+        (
+            format!("ssh laura -N -o ExitOnForwardFailure=yes -R 0:{api}"),
+            "forwarding failed",
+        ),
+        ("ssh laura -s sftp".to_owned(), "subsystem request failed"),
+    ] {
+        office.refuses(&line, why).await?;
+    }
+    rights_are_taken_away(&office).await?;
+    office.dev.passed();
+    Ok(())
+}
+
+async fn rights_are_taken_away(office: &Office) -> Result<()> {
+    office.run("pm user role laura viewer --app shop").await?;
+    office
+        .refuses(
+            &office.query("laura", "shop", "select 1"),
+            "administratively prohibited",
+        )
+        .await?;
+    office
+        .refuses(
+            "echo x | ssh laura deploy shop",
+            "needs the role `developer`",
+        )
+        .await?;
+
+    let removal = r#"ssh laura -v logs shop --follow >/dev/null 2>following &
+        until grep -qs 'Sending command' following; do kill -0 $!; done
+        pm user key remove $(pm user key list | awk '$2 == "laura" { print $1 }')
+        ! wait $!"#;
+    office.run(removal).await?;
+    office
+        .refuses("ssh laura status", "Permission denied")
+        .await
+}
+
+/// Ends the input of a session like an agent that dies: together with its other streams.
+async fn input_that_is_cut_changes_nothing(office: &Office) -> Result<()> {
+    fs::write(office.dev.directory().join("half"), "HALF=1\n")?;
+    let (reader, errors) = std::io::pipe()?;
+    drop(reader);
+    let mut session = Command::new(pm_program()?);
+    session
+        .arg0("/run/paasmaker/pm")
+        .arg(SESSION_VERB)
+        .stderr(errors);
+    session.env("XDG_CONFIG_HOME", office.dev.config_home());
+    session.env(SESSION_COMMAND, "env import site -");
+    session.stdin(fs::File::open(office.dev.directory().join("half"))?);
+
+    ensure!(!session.status().await?.success());
+    ensure!(!office.run("pm env list site").await?.contains("HALF"));
+    session.stdin(fs::File::open(office.dev.directory().join("half"))?);
+    ensure!(session.stderr(Stdio::null()).status().await?.success());
+    Ok(())
+}

@@ -1,0 +1,66 @@
+//! The DNS zones in which the cluster creates the records that wildcard certificates need.
+
+use common::id::HostPattern;
+use serde::{Deserialize, Serialize};
+
+use crate::limits::DNS_ZONES_MAX;
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::certificates::DnsZone;
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::state::State;
+use crate::transition::Transition;
+
+/// Sets or removes the provider of a zone.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetDnsZone {
+    /// The zone's name.
+    pub name: HostPattern,
+    /// The access, which the proposer has tried. None removes it.
+    pub zone: Option<DnsZone>,
+}
+
+impl LogCommand for SetDnsZone {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::third("DNS providers"))
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        let name = &self.name;
+        Some(AuditNote::cluster(match &self.zone {
+            Some(zone) => format!(
+                "set the DNS provider of `{name}` to {}",
+                zone.provider.name()
+            ),
+            None => format!("removed the DNS provider of `{name}`"),
+        }))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (name, certificates) = (self.name.as_str(), &mut change.state.certificates);
+        let Some(zone) = &self.zone else {
+            let why = format!("`{name}` has no DNS provider: `pm cert dns` lists the zones");
+            let removed = certificates.zones.remove(name).map(|_| Outcome::Done);
+            return removed.ok_or_else(|| reject(RejectionCode::Invalid, why));
+        };
+        if certificates.zones.len() >= DNS_ZONES_MAX && !certificates.zones.contains_key(name) {
+            let why = format!("the cluster has {DNS_ZONES_MAX} DNS zones, which is the limit");
+            return Err(reject(RejectionCode::LimitExceeded, why));
+        }
+        certificates.zones.insert(name.to_owned(), zone.clone());
+        // Wildcards in the zone need not wait for the end of their pauses.
+        let suffix = format!(".{name}");
+        let is_helped = |failed: &str| failed.starts_with("*.") && failed.ends_with(&suffix);
+        certificates.failures.retain(|failed, _| !is_helped(failed));
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// The innermost zone that contains a hostname or wildcard, with its name.
+    #[must_use]
+    pub fn dns_zone_of(&self, hostname: &str) -> Option<(&String, &DnsZone)> {
+        let mut parents =
+            std::iter::successors(Some(hostname), |name| Some(name.split_once('.')?.1));
+        parents.find_map(|name| self.certificates.zones.get_key_value(name))
+    }
+}

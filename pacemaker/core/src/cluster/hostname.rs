@@ -1,0 +1,154 @@
+//! Changes the cluster's hostname.
+//!
+//! The names under a former hostname keep their routes and certificates until it is forgotten, because links, webhooks
+//! and git remotes still use them. Only the names of single versions move at once.
+
+use common::id::{ApplicationId, HOSTNAME_MAX_BYTES, HostPattern};
+use serde::{Deserialize, Serialize};
+
+use crate::applications::claims::{conflicts_with_cluster, is_own};
+use crate::limits::FORMER_HOSTNAMES_MAX;
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::state::State;
+use crate::transition::Transition;
+
+const HOSTNAMES: Feature = Feature::third("changing the cluster's hostname");
+/// A generated hostname has version, type, application and workspace before the cluster's.
+pub const CLUSTER_HOSTNAME_MAX_BYTES: usize = HOSTNAME_MAX_BYTES / 2;
+
+/// Generates hostnames under another one from now on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetHostname {
+    /// The new hostname.
+    pub hostname: HostPattern,
+}
+
+impl LogCommand for SetHostname {
+    fn needs(&self) -> Option<Feature> {
+        Some(HOSTNAMES)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        let text = format!("set the cluster's hostname to `{}`", self.hostname);
+        Some(AuditNote::cluster(text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let new = self.hostname.as_str();
+        if self.hostname.is_wildcard() || new.len() > CLUSTER_HOSTNAME_MAX_BYTES {
+            let why = format!(
+                "`{new}` cannot be the cluster's hostname: use one such as apps.example.com, with at most {CLUSTER_HOSTNAME_MAX_BYTES} bytes"
+            );
+            return Err(reject(RejectionCode::Invalid, why));
+        }
+        let former = change.state.cluster_hostnames().filter(|one| *one != new);
+        let former: Vec<String> = former.map(str::to_owned).collect();
+        if former.len() > FORMER_HOSTNAMES_MAX {
+            let why = format!(
+                "the cluster has {FORMER_HOSTNAMES_MAX} former hostnames, which is the limit: remove one with `pm cluster hostname --forget`"
+            );
+            return Err(reject(RejectionCode::LimitExceeded, why));
+        }
+        check_chosen_names(change.state, new)?;
+        let old = change.state.cluster().map(|(_, old)| old.to_owned());
+        if let Some(cluster) = &mut change.state.cluster {
+            new.clone_into(&mut cluster.hostname);
+            cluster.former_hostnames = former;
+        }
+        change.rename_applications(old.as_ref());
+        Ok(Outcome::Done)
+    }
+}
+
+/// Stops serving the names under a former hostname.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForgetHostname {
+    /// The former hostname.
+    pub hostname: HostPattern,
+}
+
+impl LogCommand for ForgetHostname {
+    fn needs(&self) -> Option<Feature> {
+        Some(HOSTNAMES)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        let text = format!("removed the cluster's former hostname `{}`", self.hostname);
+        Some(AuditNote::cluster(text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let name = self.hostname.as_str();
+        if !change.state.former_hostnames().any(|former| former == name) {
+            let why = format!(
+                "`{name}` is not a former hostname of the cluster: `pm cluster hostname` lists them"
+            );
+            return Err(reject(RejectionCode::Invalid, why));
+        }
+        if let Some(cluster) = &mut change.state.cluster {
+            cluster.former_hostnames.retain(|former| former != name);
+        }
+        change.rename_applications(None);
+        Ok(Outcome::Done)
+    }
+}
+
+/// Refuses a hostname under which applications have names that the cluster would reserve.
+fn check_chosen_names(state: &State, hostname: &str) -> Result<(), Rejection> {
+    for application in state.applications.values() {
+        let versions = application.versions.values();
+        let types = versions.flat_map(|version| &version.spec.instance_types);
+        let mut chosen = types
+            .flat_map(|one| &one.hostnames)
+            .chain(application.domains.keys());
+        let is_reserved = |name: &str| {
+            conflicts_with_cluster(name, hostname) && !is_own(state, application, name)
+        };
+        if let Some(name) = chosen.find(|name| is_reserved(name.as_str())) {
+            let why = format!(
+                "`{}` uses `{name}`, which would be reserved under `{hostname}`: choose another hostname",
+                application.name
+            );
+            return Err(reject(RejectionCode::HostnameTaken, why));
+        }
+    }
+    Ok(())
+}
+
+impl Transition<'_> {
+    /// Updates all claims and routes after a change of the cluster's hostnames. Versions keep the `old` one.
+    fn rename_applications(&mut self, old: Option<&String>) {
+        let state = &*self.state;
+        let claims = state.applications.values().flat_map(|application| {
+            let names = state.claims_of(application).into_iter();
+            names.map(|name| (name, application.id))
+        });
+        self.state.claims = claims.collect();
+        let all: Vec<ApplicationId> = self.state.applications.keys().copied().collect();
+        let former: Vec<String> = self.state.former_hostnames().map(str::to_owned).collect();
+        for id in all {
+            let application = self.application(id).into_iter();
+            for version in application.flat_map(|one| one.versions.values_mut()) {
+                let known = version.former_hostname.take().or_else(|| old.cloned());
+                version.former_hostname = known.filter(|known| former.contains(known));
+            }
+        }
+        // The table also has the API's hostnames.
+        self.state.routes_generation = self.index();
+    }
+}
+
+impl State {
+    /// The cluster's earlier hostnames, whose names still work.
+    pub fn former_hostnames(&self) -> impl Iterator<Item = &str> {
+        let former = self.cluster.iter().flat_map(|one| &one.former_hostnames);
+        former.map(String::as_str)
+    }
+
+    /// The cluster's hostname, then the former ones.
+    pub(crate) fn cluster_hostnames(&self) -> impl Iterator<Item = &str> {
+        let current = self.cluster().map(|(_, hostname)| hostname);
+        current.into_iter().chain(self.former_hostnames())
+    }
+}

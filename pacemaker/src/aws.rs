@@ -1,0 +1,91 @@
+//! Signed requests to Amazon's APIs and compatible ones, and the XML of their responses.
+
+use std::io;
+
+use common::secret::Secret;
+use http::{Method, Request};
+use object_store::aws::{AwsAuthorizer, AwsCredential};
+use object_store::client::HttpRequestBody;
+use quick_xml::Reader;
+use quick_xml::events::Event;
+
+/// A request that is not signed yet.
+pub(crate) struct AwsRequest<'a> {
+    /// `s3`, `iam` or `route53`.
+    pub(crate) service: &'a str,
+    pub(crate) region: &'a str,
+    pub(crate) method: Method,
+    pub(crate) url: String,
+    pub(crate) body: String,
+    /// The error code that means that nothing needs to be done.
+    pub(crate) fine: &'a str,
+}
+
+impl AwsRequest<'_> {
+    /// Returns the response's body, which is empty if the server refuses with the expected code.
+    pub(crate) async fn send(
+        self,
+        client: &reqwest::Client,
+        key_id: &str,
+        secret: &Secret,
+    ) -> io::Result<String> {
+        let credential = AwsCredential {
+            key_id: key_id.to_owned(),
+            secret_key: secret.reveal().to_owned(),
+            token: None,
+        };
+        let mut request = Request::builder()
+            .method(self.method.clone())
+            .uri(&self.url);
+        if self.service == "iam" {
+            request = request.header(
+                http::header::CONTENT_TYPE,
+                "application/x-www-form-urlencoded",
+            );
+        }
+        let body = HttpRequestBody::from(self.body.clone());
+        let mut signed = request.body(body).map_err(io::Error::other)?;
+        AwsAuthorizer::new(&credential, self.service, self.region)
+            .try_authorize(&mut signed, None)
+            .map_err(io::Error::other)?;
+        let request = client.request(self.method, &self.url);
+        let request = request.headers(signed.headers().clone());
+        let failed =
+            |error: reqwest::Error| io::Error::other(host::error_chain(&error.without_url()));
+        let answer = request.body(self.body).send().await.map_err(failed)?;
+        let status = answer.status();
+        let said = answer.text().await.map_err(failed)?;
+        if status.is_success() {
+            return Ok(said);
+        }
+        let text = |element| texts(&said, element).pop().unwrap_or_default();
+        let (code, why) = (text("Code"), text("Message"));
+        match code.as_str() {
+            "" => Err(io::Error::other(format!("the server answered {status}"))),
+            code if code == self.fine => Ok(String::new()),
+            code => Err(io::Error::other(format!("{code}: {why}"))),
+        }
+    }
+}
+
+/// The content of all elements of this name in an XML document.
+pub(crate) fn texts(document: &str, element: &str) -> Vec<String> {
+    let mut reader = Reader::from_str(document);
+    let mut found = Vec::new();
+    // Stops at the first error in the document.
+    while let Ok(event) = reader.read_event() {
+        match event {
+            Event::Start(start) if start.local_name().as_ref() == element.as_bytes() => {
+                let Ok(text) = reader.read_text(start.name()) else {
+                    break;
+                };
+                let text = text.xml10_content().unwrap_or_default();
+                let text = quick_xml::escape::unescape(&text).map(|text| text.into_owned());
+                found.extend(text);
+            }
+            Event::Eof => break,
+            _ => {}
+        }
+    }
+    found
+}

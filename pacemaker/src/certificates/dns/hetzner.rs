@@ -1,0 +1,56 @@
+//! DNS records at Hetzner, through its Cloud API.
+
+use std::io;
+use std::time::Duration;
+
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use super::{Change, Record, Zone, refusal};
+
+const API: &str = "https://api.hetzner.cloud/v1";
+/// The time between two questions about a change in progress.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often to ask. Changes take a few seconds.
+const POLLS_MAX: usize = 30;
+
+pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::Result<()> {
+    let verb = match change {
+        Change::Add => "add_records",
+        Change::Remove => "remove_records",
+    };
+    let relative = record.name.strip_suffix(&format!(".{}", zone.name));
+    let name = relative.unwrap_or(&record.name);
+    let path = format!("/zones/{}/rrsets/{name}/TXT/actions/{verb}", zone.name);
+    // Without a TTL, because one that differs from that of existing values is refused.
+    let body = json!({ "records": [{ "value": record.quoted() }] });
+    let mut action = ask(zone, Method::POST, &path, Some(body)).await?;
+    let mut polls = tokio::time::interval(POLL_INTERVAL);
+    for _ in 0..POLLS_MAX {
+        match action["status"].as_str() {
+            Some("success") => return Ok(()),
+            Some("running") => polls.tick().await,
+            Some(_) | None => {
+                let why = action["error"]["message"].as_str();
+                return Err(io::Error::other(why.unwrap_or("the change failed")));
+            }
+        };
+        action = ask(
+            zone,
+            Method::GET,
+            &format!("/actions/{}", action["id"]),
+            None,
+        )
+        .await?;
+    }
+    Err(io::Error::other("the change did not finish in time"))
+}
+
+/// Sends a request, and returns the `action` of its response.
+async fn ask(zone: &Zone, method: Method, path: &str, body: Option<Value>) -> io::Result<Value> {
+    let (status, response) = zone.request(method, zone.url(API, path), body).await?;
+    if !status.is_success() {
+        return Err(refusal(status, &response["error"]["message"]));
+    }
+    Ok(response["action"].clone())
+}

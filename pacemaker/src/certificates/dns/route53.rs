@@ -1,0 +1,96 @@
+//! DNS records at Amazon Route 53, which replaces all values of a name at once.
+
+use std::io;
+
+use quick_xml::escape::escape;
+use reqwest::Method;
+
+use super::{Change, Record, TTL, Zone};
+use crate::aws::{AwsRequest, texts};
+
+const API: &str = "https://route53.amazonaws.com";
+/// The version of the API, in paths and in its XML namespace.
+const VERSION: &str = "2013-04-01";
+/// The service is global, and its requests are signed for this region.
+const REGION: &str = "us-east-1";
+
+pub(super) async fn change(
+    zone: &Zone,
+    key_id: &str,
+    change: Change,
+    record: &Record,
+) -> io::Result<()> {
+    let ask = async |method, path: String, body| {
+        let request = AwsRequest {
+            service: "route53",
+            region: REGION,
+            method,
+            url: zone.url(API, &format!("/{VERSION}{path}")),
+            body,
+            fine: "",
+        };
+        request.send(&zone.client, key_id, &zone.secret).await
+    };
+    let by_name = format!("/hostedzonesbyname?dnsname={}", zone.name);
+    let zones = ask(Method::GET, by_name, String::new()).await?;
+    let id = public_zone(&zones, &zone.name).ok_or_else(|| {
+        io::Error::other(format!("the account has no public zone `{}`", zone.name))
+    })?;
+    let named = format!("{id}/rrset?maxitems=1&name={}&type=TXT", record.name);
+    let existing = ask(Method::GET, named, String::new()).await?;
+    match change_request(&existing, change, record) {
+        Some(body) => ask(Method::POST, format!("{id}/rrset/"), body)
+            .await
+            .map(drop),
+        None => Ok(()),
+    }
+}
+
+/// The path of a zone in a list, which continues with other zones, and may have a private one with the same name.
+fn public_zone(list: &str, name: &str) -> Option<String> {
+    let mut zones = list.split("<HostedZone>").skip(1);
+    let zone = zones.find(|zone| {
+        let is_private = texts(zone, "PrivateZone")
+            .concat()
+            .eq_ignore_ascii_case("true");
+        texts(zone, "Name") == [format!("{name}.")] && !is_private
+    })?;
+    texts(zone, "Id").pop()
+}
+
+/// The request that changes a record, if it needs one. `list` has its values, or else the next record of the zone.
+fn change_request(list: &str, change: Change, record: &Record) -> Option<String> {
+    let exists =
+        texts(list, "Name") == [format!("{}.", record.name)] && texts(list, "Type") == ["TXT"];
+    let old = if exists {
+        texts(list, "Value")
+    } else {
+        Vec::new()
+    };
+    let ttl = texts(list, "TTL").pop().filter(|_| exists);
+    let own = record.quoted();
+    let (action, values) = match (change, old.contains(&own)) {
+        (Change::Add, true) | (Change::Remove, false) => return None,
+        (Change::Add, false) => ("UPSERT", [old, vec![own]].concat()),
+        (Change::Remove, true) if old.len() == 1 => ("DELETE", old),
+        (Change::Remove, true) => (
+            "UPSERT",
+            old.into_iter().filter(|one| *one != own).collect(),
+        ),
+    };
+    let value = |value| {
+        format!(
+            "<ResourceRecord><Value>{}</Value></ResourceRecord>",
+            escape(value)
+        )
+    };
+    Some(format!(
+        "<ChangeResourceRecordSetsRequest xmlns=\"{API}/doc/{VERSION}/\"><ChangeBatch><Changes><Change>\
+         <Action>{action}</Action><ResourceRecordSet><Name>{}.</Name><Type>TXT</Type><TTL>{}</TTL>\
+         <ResourceRecords>{}</ResourceRecords></ResourceRecordSet></Change></Changes></ChangeBatch>\
+         </ChangeResourceRecordSetsRequest>",
+        record.name,
+        ttl.unwrap_or_else(|| TTL.to_string()),
+        values.into_iter().map(value).collect::<String>(),
+    ))
+}

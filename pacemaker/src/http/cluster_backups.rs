@@ -1,0 +1,89 @@
+//! Backups of the cluster itself: downloads, and those in the bucket.
+
+use std::io;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::get;
+use common::api::NoQuery;
+use common::api::cluster_backups::{
+    ClusterBackupRequest, ClusterBackupsView, DOWNLOAD, END_SCHEDULE, LIST, ORDER,
+};
+use common::api::sessions::PASSWORD_MIN_CHARACTERS;
+use common::secret::Secret;
+use http::StatusCode;
+use pacemaker_core::command::{
+    Command, EndClusterBackups, NoteClusterDownload, OrderClusterBackup,
+};
+use pacemaker_core::records::cluster::LockedKey;
+
+use crate::authority::Authority;
+use crate::cluster_backup::{AuthorityKey, BackupWriter, lock};
+use crate::http::Api;
+use crate::http::authentication::Caller;
+use crate::http::endpoint::{Call, Route, raw, typed};
+use crate::http::error::{ApiResult, Failure};
+use crate::random::random_key;
+
+pub(crate) fn endpoints() -> Vec<Route> {
+    vec![
+        raw(&DOWNLOAD, get(download)),
+        typed(&LIST, list),
+        typed(&ORDER, order),
+        typed(&END_SCHEDULE, end_schedule),
+    ]
+}
+
+fn writer(api: &Api) -> ApiResult<BackupWriter> {
+    api.backup_writer().ok_or_else(|| {
+        let why = "To back up the cluster of `pm dev`, stop it and copy its data directory.";
+        let title = "This cluster cannot be restored from a backup.";
+        Failure::new(StatusCode::CONFLICT, "no_authority", title, why)
+    })
+}
+
+async fn download(State(api): State<Arc<Api>>, caller: Caller) -> ApiResult<Body> {
+    let writer = writer(&api)?;
+    // Once this entry is applied here, so is everything that was acknowledged before the request.
+    let note = Command::NoteClusterDownload(NoteClusterDownload {});
+    let note = note.with_key(random_key().unwrap_or_default());
+    api.propose(note.with_author(caller.author())).await?;
+    let key = AuthorityKey::Plain(Secret::new(writer.authority.key_pem()));
+    let bytes = writer.write(key, Arc::default()).await;
+    let bytes = bytes.map_err(|error| Failure::internal("copying the state", &error))?;
+    Ok(Body::from_stream(futures_util::StreamExt::fuse(bytes)))
+}
+
+async fn list(api: Arc<Api>, _: Call) -> ApiResult<ClusterBackupsView> {
+    Ok(api
+        .replica
+        .read(pacemaker_core::State::cluster_backups_view))
+}
+
+async fn order(api: Arc<Api>, call: Call<(), NoQuery, ClusterBackupRequest>) -> ApiResult<()> {
+    let ClusterBackupRequest { passphrase, every } = call.body;
+    let authority = writer(&api)?.authority;
+    let key = match passphrase {
+        Some(passphrase) => Some(locked(authority, passphrase).await?),
+        None => None,
+    };
+    // The salt differs if the request is repeated.
+    let command = Command::OrderClusterBackup(OrderClusterBackup { key, every });
+    api.propose(call.key.anew().once(command)).await.map(drop)
+}
+
+async fn locked(authority: Arc<Authority>, passphrase: Secret) -> ApiResult<LockedKey> {
+    if passphrase.reveal().chars().count() < PASSWORD_MIN_CHARACTERS {
+        let why = format!("A passphrase needs at least {PASSWORD_MIN_CHARACTERS} characters.");
+        return Err(Failure::bad_request("passphrase_invalid", why));
+    }
+    let locking = tokio::task::spawn_blocking(move || lock(&authority, &passphrase));
+    let locked = locking.await.map_err(io::Error::other).flatten();
+    locked.map_err(|error| Failure::internal("locking the authority's key", &error))
+}
+
+async fn end_schedule(api: Arc<Api>, call: Call) -> ApiResult<()> {
+    let command = Command::EndClusterBackups(EndClusterBackups {});
+    api.propose(call.key.once(command)).await.map(drop)
+}

@@ -1,0 +1,58 @@
+//! The providers of DNS zones.
+
+use std::sync::Arc;
+
+use common::api::NoQuery;
+use common::api::dns::{DnsZoneRequest, DnsZoneView, LIST, REMOVE, SET};
+use common::id::HostPattern;
+use http::StatusCode;
+use pacemaker_core::command::{Command, SetDnsZone};
+use pacemaker_core::records::certificates::DnsZone;
+
+use crate::certificates::dns::{SECRET, Zone};
+use crate::http::Api;
+use crate::http::endpoint::{Call, Route, typed};
+use crate::http::error::{ApiResult, Failure};
+
+pub(crate) fn endpoints() -> Vec<Route> {
+    vec![typed(&LIST, list), typed(&SET, set), typed(&REMOVE, remove)]
+}
+
+async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<DnsZoneView>> {
+    Ok(api.replica.read(|state| {
+        let zones = state.certificates().zones.iter();
+        let views = zones.map(|(name, zone)| DnsZoneView {
+            zone: name.clone(),
+            provider: zone.provider.name().to_owned(),
+        });
+        views.collect()
+    }))
+}
+
+async fn set(api: Arc<Api>, call: Call<HostPattern, NoQuery, DnsZoneRequest>) -> ApiResult<()> {
+    let (name, sealer) = (call.path, &api.one_offs.sealer);
+    if name.is_wildcard() {
+        let why = "Name the zone without `*.`, as the provider lists it.";
+        return Err(Failure::bad_request("zone_invalid", why));
+    }
+    let zone = DnsZone {
+        provider: call.body.provider,
+        secret: sealer.seal(SECRET, call.body.secret.reveal().trim()),
+        endpoint: call.body.endpoint,
+    };
+    let tried = async { Zone::open(name.as_str(), &zone, sealer)?.try_out().await };
+    tried.await.map_err(|error| {
+        let (status, title) = (StatusCode::UNPROCESSABLE_ENTITY, "The zone cannot be used.");
+        let why = format!("Could not create and remove a test record at {error}.");
+        Failure::new(status, "zone_unusable", title, why)
+    })?;
+    let zone = Some(zone);
+    let command = Command::SetDnsZone(SetDnsZone { name, zone });
+    api.propose(call.key.once(command)).await.map(drop)
+}
+
+async fn remove(api: Arc<Api>, call: Call<HostPattern>) -> ApiResult<()> {
+    let name = call.path;
+    let command = Command::SetDnsZone(SetDnsZone { name, zone: None });
+    api.propose(call.key.once(command)).await.map(drop)
+}

@@ -1,0 +1,104 @@
+//! The SSH server, through which users run `pm` from any computer.
+//!
+//! ```text
+//! ssh pm@cluster logs shop ─► the key's user (`connection`) ─► `pm ssh-session` on a heart (`command`) ─► the API
+//! ```
+//! The server interprets no command. It passes each to `pm` in an empty sandbox, with a token for the user's rights,
+//! so the API authorizes it like any other. A forwarded port is such a command too.
+
+mod command;
+mod connection;
+pub(crate) mod keys;
+mod quota;
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::person::PersonName;
+use russh::server::Config;
+use russh::{MethodKind, MethodSet};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use self::quota::Quota;
+use crate::one_off::OneOffs;
+
+/// Open connections in all. Each takes a descriptor that the router may need.
+const CONNECTIONS_MAX: usize = 512;
+/// Open connections from one address: enough for an office, and too few for a scanner to lock others out.
+const CONNECTIONS_PER_ADDRESS_MAX: usize = 32;
+/// Commands and forwarded connections of one user. Each takes one of a heart's 32 places for sessions.
+const COMMANDS_PER_USER_MAX: usize = 10;
+/// The time after which a silent client is asked for a sign of life. It is dropped after three of them.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
+/// The pause after a connection could not be accepted, usually for lack of descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The state that all connections share.
+struct SshServer {
+    config: Arc<Config>,
+    one_offs: OneOffs,
+    commands: Quota<PersonName>,
+}
+
+/// Serves SSH on `address`, if there is one, until `shutdown`. A failure does not stop the pacemaker.
+pub(crate) async fn serve(
+    address: Option<SocketAddr>,
+    one_offs: OneOffs,
+    shutdown: CancellationToken,
+) {
+    if let Some(address) = address
+        && let Some(Err(error)) = shutdown
+            .run_until_cancelled(listen(address, one_offs))
+            .await
+    {
+        tracing::error!(%address, %error, "could not serve SSH: free the port or change `ssh_port`, and restart the agent");
+    }
+    shutdown.cancelled().await;
+}
+
+async fn listen(address: SocketAddr, one_offs: OneOffs) -> io::Result<()> {
+    let listener = TcpListener::bind(address).await?;
+    let mut config = Config::default();
+    config.keys = vec![keys::host_key(&one_offs.sealer)];
+    config.methods = MethodSet::from(&[MethodKind::PublicKey][..]);
+    // Clients try their keys in turn, and there is no password to guess.
+    config.auth_rejection_time = Duration::ZERO;
+    config.inactivity_timeout = None;
+    config.keepalive_interval = Some(KEEPALIVE_INTERVAL);
+    config.max_channels = 2 * COMMANDS_PER_USER_MAX;
+    let server = Arc::new(SshServer {
+        config: Arc::new(config),
+        one_offs,
+        commands: Quota::new(COMMANDS_PER_USER_MAX),
+    });
+    let addresses: Quota<IpAddr> = Quota::new(CONNECTIONS_PER_ADDRESS_MAX);
+    let mut connections = JoinSet::new();
+    loop {
+        let (stream, client) = match listener.accept().await {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                tracing::debug!(%error, "could not accept an SSH connection");
+                tokio::time::sleep_until(Instant::now() + ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
+        while connections.try_join_next().is_some() {}
+        let share = addresses.take(client.ip());
+        let Some(share) = share.filter(|_| connections.len() < CONNECTIONS_MAX) else {
+            tracing::debug!(%client, "refused an SSH connection: too many are open");
+            continue;
+        };
+        let server = Arc::clone(&server);
+        connections.spawn(async move {
+            if let Err(error) = Box::pin(connection::serve(server, stream, client)).await {
+                tracing::debug!(%client, %error, "an SSH connection failed");
+            }
+            drop(share);
+        });
+    }
+}

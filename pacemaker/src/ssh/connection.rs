@@ -1,0 +1,222 @@
+//! One SSH connection: identifies its user by a key, and opens its channels.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use common::launch::quoted;
+use common::person::PersonName;
+use common::secret::Secret;
+use pacemaker_core::people::Rights;
+use russh::keys::PublicKey;
+use russh::server::{
+    Auth, ChannelOpenHandle, Handler, Msg, PublicKeyOffer, Session, VerifiedPublicKey, start_stream,
+};
+use russh::{Channel, ChannelId, ChannelOpenFailure, Error, Pty};
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+use super::command::SessionCommand;
+use super::{SshServer, keys};
+use crate::config::token_hash;
+
+/// How long a client may take to log in, including the passphrase of its key, as with OpenSSH.
+const LOGIN_PATIENCE: Duration = Duration::from_secs(120);
+/// How long a client may take to say that it speaks SSH.
+const GREETING_PATIENCE: Duration = Duration::from_secs(10);
+/// How often the user's rights are checked, so that a connection ends within a second of losing them.
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The user of a connection.
+pub(super) struct SshUser {
+    pub(super) name: PersonName,
+    pub(super) token: Secret,
+    pub(super) rights: Rights,
+}
+
+/// Serves a connection until it ends, or its user loses the key or a role.
+pub(super) async fn serve(
+    server: Arc<SshServer>,
+    stream: TcpStream,
+    client: SocketAddr,
+) -> Result<(), Error> {
+    stream.set_nodelay(true)?;
+    let user: Arc<OnceLock<Arc<SshUser>>> = Arc::default();
+    let connection = SshConnection {
+        server: Arc::clone(&server),
+        client,
+        user: Arc::clone(&user),
+        channels: JoinSet::new(),
+    };
+    let greeting = start_stream(Arc::clone(&server.config), stream, connection);
+    let (_, session) = timeout(GREETING_PATIENCE, greeting).await??;
+    let deadline = Instant::now() + LOGIN_PATIENCE;
+    let is_welcome = || match user.get() {
+        Some(user) => server
+            .rights_of(&user.token)
+            .is_some_and(|now| now.include(&user.rights)),
+        None => Instant::now() < deadline,
+    };
+    let welcome = async {
+        let mut looks = tokio::time::interval(LOOK_INTERVAL);
+        while is_welcome() {
+            looks.tick().await;
+        }
+    };
+    tokio::select! {
+        ended = session => ended,
+        () = welcome => Ok(()),
+    }
+}
+
+impl SshServer {
+    fn rights_of(&self, token: &Secret) -> Option<Rights> {
+        let hash = token_hash(token.reveal());
+        self.one_offs
+            .replica
+            .read(|state| Some(state.holder(&hash)?.rights))
+    }
+
+    fn user_of(&self, key: &PublicKey) -> Option<SshUser> {
+        let fingerprint = keys::fingerprint(key);
+        let key = self
+            .one_offs
+            .replica
+            .read(|state| state.ssh_key(&fingerprint).cloned())?;
+        let token = keys::token(&self.one_offs.sealer, &fingerprint, key.created);
+        Some(SshUser {
+            name: key.person,
+            rights: self.rights_of(&token)?,
+            token,
+        })
+    }
+}
+
+/// Responds to the client's requests. Everything that is not implemented here is refused.
+struct SshConnection {
+    server: Arc<SshServer>,
+    client: SocketAddr,
+    user: Arc<OnceLock<Arc<SshUser>>>,
+    /// The commands, which end with the connection.
+    channels: JoinSet<()>,
+}
+
+impl SshConnection {
+    fn command(&mut self) -> Result<SessionCommand, Error> {
+        while self.channels.try_join_next().is_some() {}
+        Ok(SessionCommand {
+            server: Arc::clone(&self.server),
+            user: Arc::clone(self.user.get().ok_or(Error::NotAuthenticated)?),
+        })
+    }
+}
+
+impl Handler for SshConnection {
+    type Error = Error;
+
+    async fn auth_publickey_offered(
+        &mut self,
+        _: &str,
+        offer: PublicKeyOffer<'_>,
+    ) -> Result<Auth, Error> {
+        let user = self.server.user_of(offer.public_key);
+        Ok(user.map_or_else(Auth::reject, |_| Auth::Accept))
+    }
+
+    async fn auth_publickey(&mut self, _: &str, key: VerifiedPublicKey<'_>) -> Result<Auth, Error> {
+        let Some(user) = self.server.user_of(key.public_key) else {
+            return Ok(Auth::reject());
+        };
+        tracing::info!(user = %user.name, client = %self.client, "a user logged in over SSH");
+        let is_first = self.user.set(Arc::new(user)).is_ok();
+        Ok(if is_first {
+            Auth::Accept
+        } else {
+            Auth::reject()
+        })
+    }
+
+    async fn channel_open_session(
+        &mut self,
+        channel: Channel<Msg>,
+        reply: ChannelOpenHandle,
+        _: &mut Session,
+    ) -> Result<(), Error> {
+        let command = self.command()?;
+        reply.accept().await;
+        self.channels.spawn(command.run_requested(channel));
+        Ok(())
+    }
+
+    async fn channel_open_direct_tcpip(
+        &mut self,
+        channel: Channel<Msg>,
+        host: &str,
+        _port: u32,
+        _origin: &str,
+        _origin_port: u32,
+        reply: ChannelOpenHandle,
+        _: &mut Session,
+    ) -> Result<(), Error> {
+        let command = self.command()?;
+        let line = self.server.one_offs.replica.read(|state| {
+            let (workspace, application, service) =
+                state.forwarded_service(host, &command.user.rights)?;
+            let [workspace, application, service] =
+                [workspace.as_str(), application.as_str(), service.as_str()].map(quoted);
+            Some(format!(
+                "service connect --workspace={workspace} -- {application} {service}"
+            ))
+        });
+        if let Some(line) = line {
+            reply.accept().await;
+            self.channels.spawn(command.forward(channel, line));
+        } else {
+            reply
+                .reject(ChannelOpenFailure::AdministrativelyProhibited)
+                .await;
+        }
+        Ok(())
+    }
+
+    async fn pty_request(
+        &mut self,
+        channel: ChannelId,
+        _term: &str,
+        _columns: u32,
+        _rows: u32,
+        _width: u32,
+        _height: u32,
+        _modes: &[(Pty, u32)],
+        session: &mut Session,
+    ) -> Result<(), Error> {
+        session.channel_success(channel)
+    }
+
+    async fn shell_request(
+        &mut self,
+        channel: ChannelId,
+        session: &mut Session,
+    ) -> Result<(), Error> {
+        session.channel_success(channel)
+    }
+
+    async fn exec_request(
+        &mut self,
+        channel: ChannelId,
+        _: &[u8],
+        session: &mut Session,
+    ) -> Result<(), Error> {
+        session.channel_success(channel)
+    }
+
+    async fn subsystem_request(
+        &mut self,
+        channel: ChannelId,
+        _: &str,
+        session: &mut Session,
+    ) -> Result<(), Error> {
+        session.channel_failure(channel)
+    }
+}
