@@ -63,17 +63,12 @@ fn shell_lines(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_first_command_starts_the_sample() -> Result<()> {
+fn the_readme_installs_then_starts_the_sample_then_tests() -> Result<()> {
     let text = std::fs::read_to_string(root().join("README.md")).context("reading README.md")?;
     let lines = shell_lines(&text);
-    assert_eq!(
-        lines.first().map(String::as_str),
-        Some("cargo run --profile quick -- dev --deploy manifests/hello")
-    );
-    assert!(
-        lines.iter().any(|line| line == "scripts/test"),
-        "{lines:#?}"
-    );
+    assert_eq!(lines[..2], ["sh install.sh", "pm up root@server1"]);
+    let from_source = "cargo run --profile quick -- dev --deploy manifests/hello";
+    assert_eq!(lines[3..], [from_source, "scripts/test"]);
     Ok(())
 }
 
