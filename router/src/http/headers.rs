@@ -64,6 +64,9 @@ pub(crate) fn forward_request(
         None => origin.client.clone(),
     };
     headers.insert(FORWARDED_FOR, list);
+    // A proxy that names only its scheme does not listen on our port.
+    let proxy_port =
+        (origin.is_trusted && headers.contains_key(&FORWARDED_PROTO)).then(|| public_port(headers));
     let scheme = HeaderValue::from_static(origin.scheme);
     headers.entry(FORWARDED_PROTO).or_insert(scheme);
     headers
@@ -71,8 +74,17 @@ pub(crate) fn forward_request(
         .or_insert_with(|| origin.host.clone());
     headers
         .entry(FORWARDED_PORT)
-        .or_insert_with(|| origin.port.clone());
+        .or_insert_with(|| proxy_port.unwrap_or_else(|| origin.port.clone()));
     id
+}
+
+/// The port in the host that the visitor asked for, or else the usual one of the scheme.
+fn public_port(headers: &HeaderMap) -> HeaderValue {
+    let host = headers.get(&FORWARDED_HOST).or_else(|| headers.get(HOST));
+    let named = host.and_then(|host| host.to_str().ok()?.rsplit_once(':')?.1.parse::<u16>().ok());
+    named
+        .unwrap_or_else(|| if says_https(headers) { 443 } else { 80 })
+        .into()
 }
 
 /// True if a trusted client says that the original request used HTTPS.

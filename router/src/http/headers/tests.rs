@@ -108,6 +108,18 @@ fn a_strangers_own_forwarding_fields_are_replaced() {
 }
 
 #[test]
+fn the_port_behind_a_proxy_matches_its_scheme() {
+    for (host, port) in [("shop.test", "443"), ("shop.test:8443", "8443")] {
+        let headers = forwarded(
+            &[("x-forwarded-proto", "https"), ("x-forwarded-host", host)],
+            true,
+        );
+
+        assert_eq!(headers["x-forwarded-port"], port);
+    }
+}
+
+#[test]
 fn a_trusted_clients_fields_are_kept_and_its_list_extended() {
     let headers = forwarded(
         &[
