@@ -52,15 +52,17 @@ use visitor::Visitor;
 
 pub use access::unclear_access;
 
-/// The most connections at once; each uses up to about 80 KiB. Others wait in the listen queue.
+/// The most connections at once; each uses up to about 130 KiB. Others wait in the listen queue.
 const CONNECTIONS: usize = 1024;
 
 /// How long the head of a request may take, and when an idle connection is closed. This is longer than routers keep
 /// connections in their pool, so that the router closes them first.
 const HEAD_LIMIT: Duration = Duration::from_secs(120);
 
-/// hyper's buffer for a connection. Requests have no body, so this limits the head.
-const HEAD_MAX_BYTES: usize = 16 << 10;
+/// hyper's buffer for a connection. It limits the head to what a router accepts and adds.
+const HEAD_MAX_BYTES: usize = 68 << 10;
+/// The same for the number of headers.
+const HEADERS_MAX: usize = 272;
 
 /// How long running transfers may take after SIGTERM, unless the instance's grace period is shorter.
 const DRAIN_LIMIT: Duration = Duration::from_secs(3600);
@@ -262,7 +264,11 @@ impl Server {
             source,
         })?;
         let pool = match &site.php {
-            Some(program) => Some(Pool::start(program).await.map_err(Error::Php)?),
+            Some(program) => Some(
+                Pool::start(program, &site.project)
+                    .await
+                    .map_err(Error::Php)?,
+            ),
             None => None,
         };
         let php = pool.as_ref().map(|pool| {
@@ -307,6 +313,18 @@ impl Server {
 
 impl Pages {
     async fn answer(&self, request: Request<Incoming>, client: IpAddr) -> Response<ResponseBody> {
+        let path = RequestPath::parse(request.uri().path());
+        let mut response = self.content(request, client).await;
+        if let Some(path) = path {
+            self.files
+                .borrow()
+                .rules()
+                .add_headers_of_url(&path.names, response.headers_mut());
+        }
+        response
+    }
+
+    async fn content(&self, request: Request<Incoming>, client: IpAddr) -> Response<ResponseBody> {
         let visitor = Visitor::of(&request, client);
         let path = request.uri().path();
         let names = RequestPath::parse(path).map(|path| path.names);
@@ -388,6 +406,7 @@ fn serve_connection(
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_LIMIT)
         .max_buf_size(HEAD_MAX_BYTES)
+        .max_headers(HEADERS_MAX)
         .serve_connection(TokioIo::new(stream), service);
     let connection = graceful.watch(connection);
     tokio::task::spawn_local(async move {

@@ -71,7 +71,7 @@ pub(super) fn encode(name: &str) -> String {
     encoded
 }
 
-fn decode(part: &str) -> Option<String> {
+pub(super) fn decode(part: &str) -> Option<String> {
     let mut bytes = Vec::with_capacity(part.len());
     let mut rest = part.bytes();
     while let Some(byte) = rest.next() {

@@ -8,10 +8,10 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, EXPIRES};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 
-use super::path::encode;
+use super::path::{decode, encode};
 
 /// These files are never served.
 pub(super) const FILES: [&str; 2] = [REDIRECTS, HEADERS];
@@ -155,11 +155,19 @@ impl Rules {
     /// single-page application's main page may be the response, and must not be cached for a year under the asset's
     /// name.
     pub(super) fn add_headers(&self, file: &str, headers: &mut HeaderMap) {
-        let names: Vec<String> = file.split('/').map(str::to_owned).collect();
+        let page = file.strip_suffix(".html").unwrap_or(file);
+        let directory = page
+            .strip_suffix("index")
+            .filter(|above| above.is_empty() || above.ends_with('/'));
+        let urls = [file, page, directory.unwrap_or(file)].map(|url| {
+            url.split_terminator('/')
+                .map(str::to_owned)
+                .collect::<Vec<_>>()
+        });
         let blocks = self
             .headers
             .iter()
-            .filter(|(path, _)| path.find(&names).is_some());
+            .filter(|(path, _)| urls.iter().any(|names| path.find(names).is_some()));
         let mut added = HeaderMap::new();
         for (_, block) in blocks {
             for (name, value) in &block.headers {
@@ -168,6 +176,25 @@ impl Rules {
         }
         // They replace our headers, but not each other.
         headers.extend(added);
+    }
+
+    /// Adds the headers for the URL of a request, whichever file or script has answered it. Those that describe a
+    /// certain file, or let it be cached, are left out, for the same reason.
+    pub(super) fn add_headers_of_url(&self, names: &[String], headers: &mut HeaderMap) {
+        let blocks = self
+            .headers
+            .iter()
+            .filter(|(path, _)| path.find(names).is_some());
+        for (name, value) in blocks.flat_map(|(_, block)| &block.headers) {
+            let caches = name == CACHE_CONTROL
+                && value
+                    .to_str()
+                    .is_ok_and(|text| text.contains("age=") || text.contains("immutable"));
+            let is_of_file = caches || [CONTENT_TYPE, CONTENT_ENCODING, EXPIRES].contains(name);
+            if !is_of_file && headers.get_all(name).iter().all(|known| known != value) {
+                headers.append(name.clone(), value.clone());
+            }
+        }
     }
 }
 
@@ -247,6 +274,20 @@ fn redirect(words: &[&str]) -> Result<Redirect, &'static str> {
     if !from.starts_with('/') || words.next().is_some() {
         return Err("has conditions that this server does not support");
     }
+    let is_partial = |part: &str| {
+        part.strip_prefix(':').is_some_and(|name| {
+            name.contains(|one: char| !one.is_alphanumeric() && !"_-".contains(one))
+        })
+    };
+    if from.split('/').any(is_partial)
+        || from
+            .split_once('*')
+            .is_some_and(|(_, rest)| rest.trim_end_matches('/').contains(['/', '*']))
+    {
+        return Err(
+            "has a `*` before another name, or a `:name` that is only part of one, which this server does not support",
+        );
+    }
     if !status.is_redirection() && !to.starts_with('/') {
         return Err("requests pages from another server");
     }
@@ -277,7 +318,11 @@ struct Pattern(Vec<String>);
 impl Pattern {
     fn of(path: &str) -> Self {
         let parts = path.split('/').filter(|part| !part.is_empty());
-        Self(parts.map(str::to_owned).collect())
+        Self(
+            parts
+                .map(|part| decode(part).unwrap_or_else(|| part.to_owned()))
+                .collect(),
+        )
     }
 
     /// The values of the variable parts for a path, encoded as in URLs; none if it does not match.
@@ -291,10 +336,13 @@ impl Pattern {
             }
             if let Some((start, end)) = part.split_once('*') {
                 let rest = names.get(index..)?.join("/");
-                let is_meant = rest.len() >= start.len() + end.len()
-                    && rest.starts_with(start)
-                    && rest.ends_with(end);
-                return is_meant.then_some(found);
+                let middle = rest
+                    .strip_prefix(start)?
+                    .strip_suffix(end)?
+                    .split('/')
+                    .map(encode);
+                found.push(("splat".to_owned(), middle.collect::<Vec<_>>().join("/")));
+                return Some(found);
             }
             let name = names.get(index)?;
             match part.strip_prefix(':') {
@@ -353,6 +401,33 @@ mod tests {
                 "{path}"
             );
         }
+    }
+
+    #[test]
+    fn patterns_are_read_as_urls_or_not_at_all() {
+        let to = |rule, path| match course(rule, path, false)? {
+            RuleOutcome::Elsewhere(_, to) | RuleOutcome::File(_, to) => Some(to),
+        };
+
+        assert_eq!(to("/%C3%BCber%20uns /us", "/über uns").unwrap(), "/us");
+        assert_eq!(to("/old-* /new/:splat", "/old-a/b").unwrap(), "/new/a/b");
+        assert_eq!(to("/blog/*/feed /feed", "/blog/a"), None);
+        assert_eq!(to("/posts/:slug.html /posts/:slug", "/posts/a.html"), None);
+    }
+
+    #[test]
+    fn a_url_gets_its_headers_but_another_page_is_not_cached_under_it() {
+        let rules = Rules::read(
+            "",
+            "/app/*\n  X-Frame-Options: DENY\n  Cache-Control: max-age=9\n/\n  X-Home: 1\n",
+        );
+        let mut headers = HeaderMap::new();
+
+        rules.add_headers("index.html", &mut headers);
+        rules.add_headers_of_url(&["app".to_owned(), "a.js".to_owned()], &mut headers);
+
+        assert!(headers.contains_key("x-home") && headers.contains_key("x-frame-options"));
+        assert!(!headers.contains_key(CACHE_CONTROL));
     }
 
     #[test]

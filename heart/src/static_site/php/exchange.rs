@@ -45,7 +45,7 @@ impl Upload {
         if body.size_hint().lower() > BODY_MAX_BYTES {
             return Err(too_long());
         }
-        let mut file = nameless_file()?;
+        let mut file = tempfile::tempfile()?;
         let mut length = 0;
         while let Some(frame) = body.frame().await {
             if let Ok(piece) = frame.map_err(io::Error::other)?.into_data() {
@@ -70,13 +70,6 @@ impl Upload {
         piece.truncate(length);
         Ok(piece)
     }
-}
-
-/// A temporary file without a name, which disappears with this process.
-fn nameless_file() -> io::Result<File> {
-    use rustix::fs::{Mode, OFlags, open};
-    let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
-    Ok(open(std::env::temp_dir(), flags, Mode::RUSR | Mode::WUSR)?.into())
 }
 
 /// Sends a request, and returns when the head of the response has arrived.

@@ -1,7 +1,7 @@
 //! The PHP processes: each instance has one `php-fpm`, which runs as long as the instance.
 
 use std::fs::{self, DirBuilder};
-use std::io;
+use std::io::{self, Read as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,15 +14,15 @@ use tokio::time::Instant;
 const PROCESSES: u32 = 10;
 /// How long `php-fpm` may take until it listens.
 const START_LIMIT: Duration = Duration::from_secs(15);
+/// How many levels of directories are searched for short tags. Old applications have their settings near the top.
+const SEARCH_DEPTH: u8 = 3;
 /// Settings for which PHP's defaults are too strict or too lax for a server. A `.user.ini` next to the scripts takes
 /// precedence.
-const SETTINGS: [&str; 8] = [
+const SETTINGS: [&str; 7] = [
     // Avoids duplicate and split lines, because the process manager already forwards the output.
     "fastcgi.logging=0",
     // Debian turns this off, and uses a cron job instead, which does not run here.
     "session.gc_probability=1",
-    // If short tags are off, the source of files that use them is shown to visitors.
-    "short_open_tag=1",
     "upload_max_filesize=256M",
     "post_max_size=256M",
     "display_errors=0",
@@ -39,7 +39,7 @@ pub(in super::super) struct Pool {
 
 impl Pool {
     /// Starts `php-fpm`. Returns when it accepts requests.
-    pub(in super::super) async fn start(manager: &Path) -> io::Result<Self> {
+    pub(in super::super) async fn start(manager: &Path, project: &Path) -> io::Result<Self> {
         let temporary = std::env::temp_dir();
         let directory = temporary.join(format!("php-fpm-{}", std::process::id()));
         // A killed process with the same PID may have left it behind.
@@ -48,7 +48,11 @@ impl Pool {
         }
         DirBuilder::new().mode(0o700).create(&directory)?;
         let configuration = directory.join("php-fpm.conf");
-        fs::write(&configuration, settings(&directory))?;
+        let version = Command::new(manager).args(["-n", "-v"]).output().await?;
+        fs::write(
+            &configuration,
+            settings(&directory, &String::from_utf8_lossy(&version.stdout)),
+        )?;
         let mut command = Command::new(manager);
         command.args(["--nodaemonize", "--force-stderr", "--fpm-config"]);
         command.arg(&configuration);
@@ -56,7 +60,9 @@ impl Pool {
             command.arg("--allow-to-run-as-root");
         }
         let sessions = format!("session.save_path={}", temporary.display());
-        for setting in SETTINGS.into_iter().chain([&*sessions]) {
+        // Otherwise, visitors would see the source of these files.
+        let short_tags = uses_short_tags(project, SEARCH_DEPTH).then_some("short_open_tag=1");
+        for setting in SETTINGS.into_iter().chain([&*sessions]).chain(short_tags) {
             command.args(["-d", setting]);
         }
         // In its own process group, because a signal to ours would interrupt running requests.
@@ -120,11 +126,44 @@ impl Drop for Pool {
     }
 }
 
+/// True if a script begins with `<?` instead of `<?php`.
+fn uses_short_tags(directory: &Path, depth: u8) -> bool {
+    fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .any(|entry| {
+            let (path, mut start) = (entry.path(), [0; 3]);
+            match entry.file_type() {
+                Ok(kind) if kind.is_dir() => {
+                    depth > 1 && !path.ends_with("vendor") && uses_short_tags(&path, depth - 1)
+                }
+                Ok(kind)
+                    if kind.is_file() && path.extension().is_some_and(|ending| ending == "php") =>
+                {
+                    let read =
+                        fs::File::open(path).and_then(|mut file| file.read_exact(&mut start));
+                    read.is_ok() && start.starts_with(b"<?") && !b"=pPx".contains(&start[2])
+                }
+                Ok(_) | Err(_) => false,
+            }
+        })
+}
+
 fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
-fn settings(directory: &Path) -> String {
+/// The configuration for the `php-fpm` that has printed this `version`.
+fn settings(directory: &Path, version: &str) -> String {
+    let is_old = ["PHP 5.", "PHP 7.0.", "PHP 7.1.", "PHP 7.2."]
+        .iter()
+        .any(|old| version.starts_with(old));
+    let (limit, plain) = if is_old {
+        ("", "")
+    } else {
+        ("log_limit = 65536\n", "decorate_workers_output = no\n")
+    };
     let processes = std::env::var("WEB_CONCURRENCY").ok();
     let processes = processes.and_then(|number| number.parse().ok());
     let user = if is_root() {
@@ -133,9 +172,34 @@ fn settings(directory: &Path) -> String {
         ""
     };
     format!(
-        "[global]\nerror_log = {}/log\nlog_limit = 65536\nlog_level = warning\n[pages]\n{user}listen = {}/php.sock\npm = ondemand\npm.max_children = {}\npm.process_idle_timeout = 60s\nclear_env = no\ncatch_workers_output = yes\ndecorate_workers_output = no\n",
+        "[global]\nerror_log = {}/log\n{limit}process_control_timeout = 1h\nlog_level = warning\n[pages]\n{user}listen = {}/php.sock\npm = ondemand\npm.max_children = {}\npm.process_idle_timeout = 60s\nclear_env = no\ncatch_workers_output = yes\n{plain}",
         directory.display(),
         directory.display(),
         processes.unwrap_or(PROCESSES).max(1),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_tags_are_on_only_for_sites_that_use_them() {
+        let site = tempfile::tempdir().unwrap();
+        fs::create_dir(site.path().join("lib")).unwrap();
+        fs::write(site.path().join("feed.php"), "<?xml version").unwrap();
+        fs::write(site.path().join("index.php"), "<?php").unwrap();
+        assert!(!uses_short_tags(site.path(), SEARCH_DEPTH));
+
+        fs::write(site.path().join("lib/config.php"), "<?\r\n$key = 1;").unwrap();
+
+        assert!(uses_short_tags(site.path(), SEARCH_DEPTH));
+    }
+
+    #[test]
+    fn old_versions_get_no_settings_that_they_refuse() {
+        let has_limit = |version| settings(Path::new("/tmp"), version).contains("log_limit");
+
+        assert!(has_limit("PHP 7.3.1 (fpm-fcgi)") && !has_limit("PHP 7.2.34 (fpm-fcgi)"));
+    }
 }
