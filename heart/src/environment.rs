@@ -1,7 +1,7 @@
 //! The environment of processes, which inherits nothing from the agent.
 //!
 //! Three layers, where later ones win: the variables of a plain machine, those of the application, and those of the
-//! platform (manifest.md, "What a process sees"). Pure.
+//! platform (manifest.md, "What a process sees").
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -18,6 +18,12 @@ const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 /// The default `LANG`: text is UTF-8, and messages are not translated.
 const LANG: &str = "C.UTF-8";
 
+/// Where Debian, Red Hat and SUSE keep the certificate authorities.
+const AUTHORITIES: [&str; 3] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+];
 /// Variables that applications cannot set.
 const RESERVED: [&str; 9] = [
     "PM_PORT",
@@ -38,17 +44,24 @@ pub(crate) struct ProcessPaths {
     pub(crate) home: PathBuf,
     /// The directory for temporary files.
     pub(crate) temporary: PathBuf,
+    /// The file with the certificate authorities that the machine trusts.
+    pub(crate) authorities: Option<&'static str>,
 }
 
 impl ProcessPaths {
     /// The directories in a sandbox with this home; without one, those of the heart.
     pub(crate) fn of(home: Option<&str>, directory: &WorkDirectory) -> Self {
+        let authorities = AUTHORITIES
+            .into_iter()
+            .find(|file| std::path::Path::new(file).exists());
         match home {
             Some(home) => Self {
+                authorities,
                 home: home.into(),
                 temporary: "/tmp".into(),
             },
             None => Self {
+                authorities,
                 home: directory.code(),
                 temporary: directory.temporary(),
             },
@@ -132,6 +145,14 @@ fn base(application: &BTreeMap<String, String>, places: &ProcessPaths) -> BTreeM
             places.temporary.to_string_lossy().into_owned(),
         ),
     ]);
+    // Without these, Node.js and uv trust only their own lists.
+    for name in ["SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"] {
+        environment.extend(
+            places
+                .authorities
+                .map(|file| (name.to_owned(), file.to_owned())),
+        );
+    }
     let own = application
         .iter()
         .filter(|(name, _)| !RESERVED.contains(&name.as_str()));
@@ -173,7 +194,11 @@ mod tests {
     use crate::samples;
 
     fn directory() -> ProcessPaths {
-        ProcessPaths::of(None, &WorkDirectory::at(PathBuf::from("/data/instances/1")))
+        let directory = WorkDirectory::at(PathBuf::from("/data/instances/1"));
+        ProcessPaths {
+            authorities: None,
+            ..ProcessPaths::of(None, &directory)
+        }
     }
 
     #[test]
