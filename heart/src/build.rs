@@ -86,8 +86,9 @@ impl Shared {
                 let followed = self.attended.follow(assigned.job, cancelled).await;
                 return followed.map(|()| assigned.source.clone());
             }
-            // A one-off command may run for a day, and needs no permit because it is not a compiler.
+            // One-off and release commands need no permit, because they are not compilers.
             Some(_) => return self.release(assigned, cancelled).await,
+            None if assigned.is_release => return self.release(assigned, cancelled).await,
             None => {}
         }
         let permit = tokio::select! {
@@ -95,9 +96,6 @@ impl Shared {
             () = cancelled.cancelled() => return Err(given_up()),
         };
         let _permit = permit.expect("the semaphore is never closed");
-        if assigned.is_release {
-            return self.release(assigned, cancelled).await;
-        }
         let directory = self.directories.build(assigned.job);
         let outcome = self.work(assigned, &directory, cancelled).await;
         let root = directory.root().to_owned();
