@@ -24,6 +24,7 @@ mod env;
 mod error;
 mod follow;
 mod git;
+mod habits;
 mod init;
 mod job;
 mod keep;

@@ -8,7 +8,7 @@ use std::os::fd::AsFd as _;
 use agent::now;
 use clap::ValueEnum;
 use comfy_table::presets::NOTHING;
-use comfy_table::{ContentArrangement, Table};
+use comfy_table::{ColumnConstraint, ContentArrangement, Table, Width};
 use common::time::{Span, Timestamp};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use serde::Serialize;
@@ -81,15 +81,39 @@ impl Output {
     }
 }
 
-/// Formats a table without borders, at most as wide as the terminal.
+/// The longest word that a table never breaks. Longer ones are URLs and digests.
+const WORD_MAX: u16 = 24;
+
+/// Formats a table without borders, as wide as the terminal unless that would break words.
 pub(crate) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
     table
         .load_style(NOTHING)
         .set_content_arrangement(ContentArrangement::Dynamic)
         .set_header(header);
+    let longest_word = |text: &str| {
+        text.split(' ')
+            .map(|word| word.chars().count())
+            .max()
+            .unwrap_or(0)
+    };
+    let mut words: Vec<usize> = header.iter().map(|name| longest_word(name)).collect();
     for row in rows {
+        for (longest, cell) in words.iter_mut().zip(&row) {
+            *longest = longest_word(cell).max(*longest);
+        }
         table.add_row(row);
+    }
+    let needed: usize = words.iter().map(|longest| longest + 2).sum();
+    let margin = u16::from(
+        table
+            .width()
+            .is_none_or(|width| usize::from(width) >= needed),
+    );
+    for (column, longest) in table.column_iter_mut().zip(words) {
+        let least = u16::try_from(longest).unwrap_or(u16::MAX).min(WORD_MAX) + 1 + margin;
+        column.set_padding((1, margin));
+        column.set_constraint(ColumnConstraint::LowerBoundary(Width::Fixed(least)));
     }
     table
         .lines()

@@ -41,11 +41,38 @@ impl Arguments {
     /// Parses the command line and the environment variables.
     pub(crate) fn read(words: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
         let words: Vec<OsString> = words.into_iter().collect();
+        let error = match Self::parse_exactly(&words) {
+            Err(error) if error.use_stderr() => error,
+            parsed => return parsed,
+        };
+        let texts: Option<Vec<&str>> = words.iter().map(|word| word.to_str()).collect();
+        let texts = texts.unwrap_or_default();
+        if let Some(advice) = crate::habits::advice(&texts) {
+            return Err(clap::Error::raw(
+                error.kind(),
+                format!("pm has no such command, but {advice}\n"),
+            ));
+        }
+        // Our own verb says best what is missing.
+        let is_foreign = error.kind() == clap::error::ErrorKind::InvalidSubcommand;
+        let mut result = Err(error);
+        for reading in crate::habits::readings(&texts) {
+            match Self::parse_exactly(&reading.into_iter().map(OsString::from).collect::<Vec<_>>())
+            {
+                Ok(arguments) => return Ok(arguments),
+                Err(error) if is_foreign => result = Err(error),
+                Err(_) => {}
+            }
+        }
+        result
+    }
+
+    fn parse_exactly(words: &[OsString]) -> Result<Self, clap::Error> {
         let mut command = variable::without_empty(Self::command());
         command
-            .try_get_matches_from_mut(&words)
+            .try_get_matches_from_mut(words)
             .and_then(|matches| Self::from_arg_matches(&matches))
-            .map_err(|error| variable::name_source(error, &command, &words).format(&mut command))
+            .map_err(|error| variable::name_source(error, &command, words).format(&mut command))
     }
 }
 

@@ -1,0 +1,164 @@
+//! Understands commands as users of other platforms type them.
+//!
+//! Only a command line that `pm` cannot parse gets here, so none of this can change the meaning of a valid one.
+
+/// The beginnings of foreign commands, and ours. None of them deletes anything without confirmation.
+const VERBS: [(&str, &str); 19] = [
+    ("ps", "status"),
+    ("apps", "status"),
+    ("ls", "status"),
+    ("list", "status"),
+    ("info", "status"),
+    ("describe", "status"),
+    ("destroy", "delete"),
+    ("rm", "delete"),
+    ("apps:destroy", "delete"),
+    ("config", "env list"),
+    ("config:set", "env set"),
+    ("config:unset", "env unset"),
+    ("ps:scale", "scale"),
+    ("ps:restart", "restart"),
+    ("releases", "release list"),
+    ("domains", "domain list"),
+    ("env delete", "env unset"),
+    ("job log", "job follow"),
+    ("log", "logs"),
+];
+
+/// The beginnings of foreign commands without an equivalent, and what to type instead.
+const ADVICE: [(&str, &str); 5] = [
+    ("open", "`pm status APP` prints the application's URLs"),
+    ("stop", "`pm scale APP web=0` stops the instances of a type"),
+    (
+        "start",
+        "`pm scale APP web=1` starts the instances of a type",
+    ),
+    (
+        "env get",
+        "`pm env list APP` shows the variables, except for secrets",
+    ),
+    ("exec -it", "`pm run APP -- bash` opens a shell"),
+];
+
+/// The command lines that `words` may stand for, the most likely first. The first word is the program.
+pub(crate) fn readings(words: &[&str]) -> Vec<Vec<String>> {
+    let owned = |words: Vec<&str>| words.into_iter().map(str::to_owned).collect();
+    let [program, typed @ ..] = words else {
+        return Vec::new();
+    };
+    if matches!(typed, ["run" | "exec", ..]) && !typed.contains(&"--") {
+        // The words of the command stay as they are.
+        let starts = (3..words.len()).filter(|start| !words[*start].starts_with('-'));
+        return starts
+            .map(|start| owned([&words[..start], &["--"], &words[start..]].concat()))
+            .collect();
+    }
+    let renamed = VERBS
+        .iter()
+        .find_map(|(theirs, ours)| Some((*ours, after(typed, theirs)?)));
+    let verb: Vec<&str> = renamed
+        .map(|(ours, _)| ours.split(' ').collect())
+        .unwrap_or_default();
+    let mut line = [
+        verb,
+        with_our_flags(renamed.map_or(typed, |(_, rest)| rest)),
+    ]
+    .concat();
+
+    let first = if ["env", "release", "domain"].contains(line.first().unwrap_or(&"")) {
+        2
+    } else {
+        1
+    };
+    let flag = line.iter().position(|word| ["-a", "--app"].contains(word));
+    let application = match flag {
+        Some(flag) => {
+            line.remove(flag);
+            Some(flag)
+        }
+        // `scale web=2 shop`
+        None if line.first() == Some(&"scale") => line
+            .iter()
+            .skip(1)
+            .position(|word| !word.contains('='))
+            .map(|index| index + 1),
+        None => None,
+    };
+    if let Some(words) = application
+        .and_then(|index| line.get_mut(first..=index))
+        .filter(|words| !words.is_empty())
+    {
+        words.rotate_right(1);
+    }
+    vec![owned([vec![*program], line].concat())]
+}
+
+/// What to type instead of a command that `pm` does not have.
+pub(crate) fn advice(words: &[&str]) -> Option<&'static str> {
+    let mut known = ADVICE
+        .iter()
+        .filter(|(theirs, _)| after(words.get(1..).unwrap_or_default(), theirs).is_some());
+    known.next().map(|(_, advice)| *advice)
+}
+
+/// The rest of the words, if they have this beginning.
+fn after<'a>(words: &'a [&'a str], beginning: &str) -> Option<&'a [&'a str]> {
+    let (first, rest) = words.split_at_checked(beginning.split(' ').count())?;
+    (first.join(" ") == beginning).then_some(rest)
+}
+
+fn with_our_flags<'a>(words: &[&'a str]) -> Vec<&'a str> {
+    let next = words.iter().skip(1).map(Some).chain([None]);
+    let ours = words.iter().zip(next).map(|(word, next)| match *word {
+        "--json" => "--format=json",
+        "-o" | "--output" => "--format",
+        "-w" => "--workspace",
+        "--tail" if next.is_some_and(|next| next.parse::<u32>().is_ok()) => "--lines",
+        "--tail" => "--follow",
+        word => word,
+    });
+    ours.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::verbs::Arguments;
+
+    fn parsed(line: &str) -> Result<String, String> {
+        let arguments = Arguments::read(format!("pm {line}").split(' ').map(Into::into));
+        arguments
+            .map(|arguments| format!("{arguments:?}"))
+            .map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn commands_of_other_platforms_do_what_users_mean() {
+        for (typed, meant) in [
+            ("ps", "status"),
+            ("ps -a shop --json", "status shop --format json"),
+            ("config:set A=1 B=2 --app shop", "env set shop A=1 B=2"),
+            ("config shop -w test", "env list shop --workspace test"),
+            ("destroy shop", "delete shop"),
+            ("logs --tail 100 shop", "logs shop -n 100"),
+            ("logs --tail -a shop", "logs shop --follow"),
+            ("scale web=2 jobs=1 shop", "scale shop web=2 jobs=1"),
+            ("run shop ls -w --json", "run shop -- ls -w --json"),
+            ("run shop --type jobs ls", "run shop --type jobs -- ls"),
+        ] {
+            assert_eq!(parsed(typed).unwrap(), parsed(meant).unwrap(), "{typed}");
+        }
+    }
+
+    #[test]
+    fn other_commands_name_ours_or_keep_their_error() {
+        for (typed, said) in [
+            ("stop shop", "pm scale APP web=0"),
+            ("config", "pm env list"),
+            ("logs shop --nonsense", "--nonsense"),
+            ("status -a", "-a"),
+        ] {
+            let error = parsed(typed).unwrap_err();
+            assert!(error.contains(said), "{typed}: {error}");
+        }
+    }
+}
