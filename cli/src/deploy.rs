@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueHint};
 use common::api::DeployRequest;
+use common::api::{NoQuery, runtimes};
 use common::id::{ApplicationName, JobId, VersionNumber};
 use common::manifest::Notice;
 use common::origin::Origin;
@@ -222,6 +223,24 @@ fn read_manifest(arguments: &DeployArguments, doing: &str) -> Result<Manifest, C
     manifest::read(doing, path, arguments.name.as_ref())
 }
 
+/// Recognizes a project without a manifest again, with the versions of languages that the cluster has.
+async fn fit_runtimes(
+    connection: &Connection,
+    arguments: &DeployArguments,
+    manifest: Manifest,
+) -> Result<Manifest, CommandError> {
+    if manifest.reasons.is_empty() {
+        return Ok(manifest);
+    }
+    let doing = deploying(&arguments.directory);
+    let runtimes = connection
+        .client
+        .get(&runtimes::LIST, (), &NoQuery {})
+        .await;
+    let runtimes = runtimes.map_err(connection.failed(&doing))?;
+    manifest::take(&doing, &manifest.path, arguments.name.as_ref(), &runtimes)
+}
+
 async fn deploy_checked(
     connection: &Connection,
     arguments: &DeployArguments,
@@ -229,6 +248,7 @@ async fn deploy_checked(
     project: &Project<'_>,
 ) -> Result<DeployOutput, CommandError> {
     let application = manifest.checked.spec.application.clone();
+    let manifest = fit_runtimes(connection, arguments, manifest).await?;
     let doing = format!(
         "deploy `{application}` from {} to workspace `{}`",
         arguments.directory.display(),

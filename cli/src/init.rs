@@ -27,7 +27,7 @@ pub(crate) fn run(arguments: &InitArguments, output: Output) -> Result<(), Comma
     let directory = &arguments.directory;
     let path = directory.join(MANIFEST_FILE);
     let doing = format!("write {}", path.display());
-    let taken = recognise(directory, None)
+    let taken = recognise(directory, None, &[])
         .map_err(|error| CommandError::new(code::FILE, &doing, error.to_string()))?;
     manifest::parse(&taken.manifest).map_err(|faults| {
         CommandError::faults(

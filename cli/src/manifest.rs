@@ -5,6 +5,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use common::api::runtimes::RuntimeView;
 use common::id::ApplicationName;
 use common::manifest::{self, Checked, Fault, MANIFEST_MAX_BYTES, Notice};
 
@@ -51,7 +52,7 @@ pub(crate) fn read(
     let (path, notice) = if is_directory {
         match find(doing, path)? {
             Some(found) => found,
-            None => return take(doing, path, name),
+            None => return take(doing, path, name, &[]),
         }
     } else {
         (path.to_owned(), None)
@@ -87,17 +88,15 @@ pub(crate) fn read(
     })
 }
 
-/// The manifest that fits a project without one.
-fn take(
+/// The manifest that fits a project without one, and the cluster's `runtimes` if they are known.
+pub(crate) fn take(
     doing: &str,
     directory: &Path,
     name: Option<&ApplicationName>,
+    runtimes: &[RuntimeView],
 ) -> Result<Manifest, CommandError> {
-    let taken = project::recognise(directory, name).map_err(|error| {
-        CommandError::new(code::FILE, doing, error.to_string()).next(
-            "write a manifest.yml: docs/tour.md has an example, and `pm validate --schema` prints all keys",
-        )
-    })?;
+    let taken = project::recognise(directory, name, runtimes);
+    let taken = taken.map_err(|error| CommandError::new(code::FILE, doing, error.to_string()))?;
     let path = directory.join(MANIFEST_FILE);
     let mut checked = manifest::parse(&taken.manifest).map_err(|faults| {
         CommandError::faults(

@@ -6,6 +6,7 @@ use std::fs::{self, File};
 use std::io::Read as _;
 use std::path::Path;
 
+use common::api::runtimes::RuntimeView;
 use common::id::ApplicationName;
 use common::project::{self, DetectedProject, Source, Unknown};
 
@@ -25,6 +26,7 @@ const PASSED_OVER: [&str; 5] = ["node_modules", "vendor", "__pycache__", "venv",
 pub(crate) fn recognise(
     directory: &Path,
     name: Option<&ApplicationName>,
+    runtimes: &[RuntimeView],
 ) -> Result<DetectedProject, Unknown> {
     let mut paths = BTreeSet::new();
     list(directory, "", DEPTH, &mut paths);
@@ -46,6 +48,7 @@ pub(crate) fn recognise(
     let source = Source {
         paths: &paths,
         read: &read,
+        runtimes,
     };
     let whole = fs::canonicalize(directory).unwrap_or_else(|_| directory.to_owned());
     let own = whole.file_name().unwrap_or_default().to_string_lossy();

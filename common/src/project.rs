@@ -12,9 +12,12 @@
 mod app_json;
 mod compose;
 mod crontab;
+mod deno;
 mod docker;
 mod dotcloud;
+mod dotnet;
 mod draft;
+mod elixir;
 mod fly;
 mod go;
 mod ini;
@@ -25,6 +28,7 @@ mod php;
 mod procfile;
 mod python;
 mod ruby;
+mod rust;
 mod static_site;
 mod supervisord;
 mod thirty;
@@ -35,23 +39,33 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use draft::Draft;
+use toml::de::{DeTable, DeValue};
+
+use crate::api::runtimes::RuntimeView;
 
 pub use write::without_keep;
 
 /// Files that indicate a language which can only be built with a manifest.
-const UNBUILT: [(&str, &str); 5] = [
-    ("build.sbt", "Scala"),
-    ("project.clj", "Clojure"),
-    ("Cargo.toml", "Rust"),
-    ("mix.exs", "Elixir"),
-    ("global.json", ".NET"),
+const UNBUILT: [(&str, &str); 2] = [("build.sbt", "Scala"), ("project.clj", "Clojure")];
+/// Files that make a directory an application.
+const MARKS: [&str; 9] = [
+    "manifest.yml",
+    "Procfile",
+    "package.json",
+    "requirements.txt",
+    "pyproject.toml",
+    "Gemfile",
+    "composer.json",
+    "go.mod",
+    "Cargo.toml",
 ];
+/// The most directories that a message names.
+const NAMED_MAX: usize = 5;
 
 /// Configuration files of other programs, and what to use instead.
-const UNREAD: [(&str, &str); 11] = [
+const UNREAD: [(&str, &str); 10] = [
     ("nginx.conf", SITES),
     ("httpd.conf", SITES),
-    ("netlify.toml", SITES),
     ("vercel.json", SITES),
     ("static.json", SITES),
     ("project.toml", MANIFEST),
@@ -73,13 +87,18 @@ const MANIFEST: &str = "`pm init` writes a manifest, where you can set the same"
 
 /// The languages in the order in which they are tried: a project with a Gemfile and a package.json is a Ruby
 /// application with assets.
-const LANGUAGES: [fn(&Source<'_>, &mut Draft) -> bool; 6] = [
+const LANGUAGES: [fn(&Source<'_>, &mut Draft) -> bool; 11] = [
+    static_site::add_hugo,
     ruby::add,
     python::add,
     php::add,
     go::add,
     java::add,
     node::add,
+    deno::add,
+    rust::add,
+    elixir::add,
+    dotnet::add,
 ];
 
 /// The files of a project.
@@ -88,6 +107,8 @@ pub struct Source<'a> {
     pub paths: &'a BTreeSet<String>,
     /// Reads a file; returns none if it is missing or not text.
     pub read: &'a dyn Fn(&str) -> Option<String>,
+    /// The runtimes that the cluster has; empty if that is unknown.
+    pub runtimes: &'a [RuntimeView],
 }
 
 /// Shows only the number of paths.
@@ -156,8 +177,16 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
             "there is no manifest.yml, and according to {file}, this is {language}, which cannot be built without one"
         )));
     }
+    static_site::add_built(source, &mut draft);
     if !is_known && draft.lacks_processes() {
         static_site::add(source, &mut draft);
+    }
+    if is_known && draft.lacks_processes() {
+        docker::add_command(source, &mut draft);
+    }
+    compose::add_waiting_workers(&mut draft);
+    if let Some(why) = draft.refusal {
+        return Err(Unknown(why));
     }
     app_json::add(source, &mut draft);
     for (file, instead) in UNREAD.iter().filter(|(file, _)| source.has(file)) {
@@ -167,13 +196,7 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
         draft.notice(format!(".htaccess is only used for access rules: {SITES}"));
     }
     if draft.processes.is_empty() {
-        return Err(Unknown(match is_known {
-            true => "there is no manifest.yml, and no file says which program to run: write a Procfile with a line such as `web: COMMAND`".to_owned(),
-            false if source.paths.iter().any(|path| path.eq_ignore_ascii_case("procfile")) => {
-                "there is no manifest.yml, and the Procfile names no process, or is not spelt `Procfile`".to_owned()
-            }
-            false => "there is no manifest.yml, nor a Procfile, requirements.txt, pyproject.toml, package.json, Gemfile, composer.json, go.mod, pom.xml or index.html that says what to run".to_owned(),
-        }));
+        return Err(without_processes(source, is_known));
     }
     // Names that differed only in case or underscores.
     let mut types = draft.processes.iter().enumerate();
@@ -188,6 +211,57 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
         )));
     }
     Ok(draft.finish())
+}
+
+/// The reason why nothing would run, with one next step.
+fn without_processes(source: &Source<'_>, is_known: bool) -> Unknown {
+    let marked = source.paths.iter().filter_map(|path| path.rsplit_once('/'));
+    let marked = marked
+        .filter(|(directory, file)| MARKS.contains(file) && directory.matches('/').count() < 2);
+    let directories: BTreeSet<&str> = marked.map(|(directory, _)| directory).collect();
+    let named: Vec<String> = directories
+        .iter()
+        .take(NAMED_MAX)
+        .map(|name| format!("`{name}`"))
+        .collect();
+    let why = if source
+        .paths
+        .iter()
+        .any(|path| path.eq_ignore_ascii_case("procfile"))
+        && !is_known
+    {
+        "the Procfile names no process, or is not spelled `Procfile`".to_owned()
+    } else if let Some((first, (last, others))) = directories.first().zip(named.split_last()) {
+        let subject = match others {
+            [] => format!("{last} looks like an application"),
+            _ => format!("{} and {last} look like applications", others.join(", ")),
+        };
+        format!(
+            "no file here says which program to run, but {subject}: run `pm deploy {}`",
+            crate::launch::quoted(first)
+        )
+    } else if is_known {
+        "no file says which program to run: write a Procfile with a line such as `web: COMMAND`"
+            .to_owned()
+    } else {
+        "no Procfile, requirements.txt, package.json, index.html or similar file says what to run: write a Procfile with a line such as `web: COMMAND`".to_owned()
+    };
+    Unknown(why)
+}
+
+/// The text under these keys of a TOML file. Of an array, the first item counts.
+fn toml_text(file: &str, keys: &[&str]) -> Option<String> {
+    let root = DeValue::Table(DeTable::parse(file).ok()?.into_inner());
+    let value = keys.iter().try_fold(&root, |value, key| {
+        let first = value.as_array().and_then(|items| items.first());
+        Some(
+            first
+                .map_or(value, |item| item.get_ref())
+                .get(*key)?
+                .get_ref(),
+        )
+    })?;
+    value.as_str().map(str::to_owned)
 }
 
 /// A project with the files of several platforms has probably moved from one to another.

@@ -61,7 +61,12 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     for process in &mut draft.processes {
         let mut formation = formation.into_iter().flatten();
         let told = formation.find(|(name, _)| label(name) == process.name);
-        let quantity = told.and_then(|(_, told)| told.get("quantity")?.as_u64());
+        let quantity = told.and_then(|(_, told)| told.get("quantity"));
+        let quantity = quantity.and_then(|number| {
+            number
+                .as_u64()
+                .or_else(|| number.as_str()?.trim().parse().ok())
+        });
         if let Some(quantity) = quantity.and_then(|quantity| u32::try_from(quantity).ok()) {
             process.quantity = Some(quantity);
         }

@@ -5,7 +5,7 @@ use super::docker::{USUAL_PORT, with_port};
 use super::draft::{Draft, Process, Program, WEB};
 use crate::launch::quoted;
 use crate::manifest::foreign;
-use crate::manifest::tree::Node;
+use crate::manifest::tree::{Entry, Node};
 
 /// The names of the file, in the order in which Docker looks for them.
 pub(super) const FILES: [&str; 4] = [
@@ -13,6 +13,16 @@ pub(super) const FILES: [&str; 4] = [
     "compose.yml",
     "docker-compose.yml",
     "docker-compose.yaml",
+];
+/// Images of databases, the usual name of their service, and its plugin.
+const DATABASES: [(&[&str], &str, &str); 3] = [
+    (
+        &["postgres", "postgresql", "postgis", "pgvector"],
+        "db",
+        "postgres",
+    ),
+    (&["mysql", "mariadb"], "db", "mysql"),
+    (&["redis", "valkey"], "cache", "redis"),
 ];
 /// Keys that have no meaning here, or whose effect is automatic.
 const NEEDLESS: [&str; 17] = [
@@ -75,7 +85,8 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
         } else {
             if let Some(image) = service.get("image").and_then(Node::text) {
                 draft.notice(format!(
-                    "{why}: `{name}` ({image}) does not run here: set the address of yours, for example with `pm env set APP DATABASE_URL`"
+                    "{why}: `{name}` ({image}) does not run here{}",
+                    instead_of(image)
                 ));
             }
             continue;
@@ -99,9 +110,56 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
         }
         add_service((name, service), image.as_ref(), &why, draft);
     }
+    settle_web((file, services), image, draft);
+}
+
+/// Makes sure that the workers do not run without the service that gets the requests.
+fn settle_web((file, services): (&str, &[Entry]), image: Option<Process>, draft: &mut Draft) {
+    let public = services
+        .iter()
+        .find(|entry| entry.value.get("build").is_some() && is_public(&entry.value));
     if draft.lacks_processes() {
         draft.processes.extend(image);
+    } else if let Some(public) =
+        public.filter(|_| draft.processes.iter().all(|process| process.is_worker))
+    {
+        let why = format!(
+            "{file}:{}: no file says which program `{}` runs in production: write a Procfile with a line such as `web: COMMAND`",
+            public.place.line, public.key
+        );
+        draft.waiting = Some((std::mem::take(&mut draft.processes), why));
+        draft.processes.extend(image);
     }
+}
+
+/// Adds the workers of a file whose web service was left out, if another file has named its program since.
+pub(super) fn add_waiting_workers(draft: &mut Draft) {
+    match draft.waiting.take() {
+        Some((_, why)) if draft.lacks_processes() => draft.refuse(why),
+        Some((workers, _)) => draft.processes.extend(workers),
+        None => {}
+    }
+}
+
+/// The end of a sentence about an image, with the service that replaces it.
+fn instead_of(image: &str) -> String {
+    let name = image
+        .rsplit('/')
+        .next()
+        .and_then(|name| name.split([':', '@']).next());
+    let database = DATABASES
+        .iter()
+        .find(|(images, ..)| images.contains(&name.unwrap_or_default()));
+    let advice = database.map(|(_, service, plugin)| {
+        format!(
+            ": `pm service create APP {service} --plugin paasmaker.service.{plugin}` replaces it"
+        )
+    });
+    advice.unwrap_or_default()
+}
+
+fn is_public(service: &Node) -> bool {
+    service.get("ports").is_some() || service.get("expose").is_some()
 }
 
 fn add_service(
@@ -110,7 +168,6 @@ fn add_service(
     why: &str,
     draft: &mut Draft,
 ) {
-    let is_public = service.get("ports").is_some() || service.get("expose").is_some();
     let port = port(service);
     let named = service
         .get("command")
@@ -121,7 +178,7 @@ fn add_service(
         return;
     };
     let mut process = Process::new(name, program, why);
-    process.is_worker = !is_public;
+    process.is_worker = !is_public(service);
     for (name, value) in variables(service.get("environment")) {
         match value {
             Some(value) if !value.contains('$') => {

@@ -92,6 +92,20 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     true
 }
 
+/// Adds only the command of the last stage, for a project that is built from its language's files.
+pub(super) fn add_command(source: &Source<'_>, draft: &mut Draft) {
+    let instructions = read(&source.text(FILE).unwrap_or_default());
+    let stage = instructions.rsplit(|one| one.name == "FROM").next();
+    if let Some(command) = stage.and_then(last) {
+        let port = instructions
+            .iter()
+            .rfind(|one| one.name == "EXPOSE")
+            .and_then(|one| one.rest.split('/').next());
+        let (text, _) = with_port(&command.rest, port.unwrap_or(USUAL_PORT));
+        draft.serve(Program::Shell(text), &format!("{FILE}:{}", command.line));
+    }
+}
+
 /// Carries over an instruction, or reports why not.
 fn carry(
     Instruction { name, rest, line }: &Instruction,

@@ -24,6 +24,10 @@ pub(super) struct Draft {
     pub(super) processes: Vec<Process>,
     /// Variables for all processes.
     pub(super) env: BTreeMap<String, String>,
+    /// Workers that must not run unless a process for requests is found too, and the reason why that is missing.
+    pub(super) waiting: Option<(Vec<Process>, String)>,
+    /// Why the project cannot be deployed as it is.
+    pub(super) refusal: Option<String>,
     notices: Vec<String>,
 }
 
@@ -150,6 +154,8 @@ impl Draft {
             release: Vec::new(),
             processes: Vec::new(),
             env: BTreeMap::new(),
+            waiting: None,
+            refusal: None,
             notices: Vec::new(),
         }
     }
@@ -161,6 +167,20 @@ impl Draft {
         if !self.notices.contains(&text) {
             self.notices.push(text);
         }
+    }
+
+    /// Ends the recognition with an error. The first one counts.
+    pub(super) fn refuse(&mut self, why: String) {
+        self.refusal.get_or_insert(why);
+    }
+
+    /// Makes the build stop with advice if the node lacks a program that is not a runtime.
+    pub(super) fn require(&mut self, program: &str, installation: &str, why: &str) {
+        let advice = format!("{program} is not installed on this node: it needs {installation}");
+        self.prepare(
+            format!("type -P {program} || {{ echo '{advice}' >&2; exit 1; }}"),
+            why,
+        );
     }
 
     /// Adds a build command.
@@ -225,7 +245,7 @@ impl Draft {
         DetectedProject {
             reasons: self.reasons(),
             notices: notices
-                .map(|notice| notice.replace(APP, &self.name))
+                .map(|notice| with_name(notice, &self.name))
                 .collect(),
             manifest: super::write::manifest(&self),
         }
@@ -258,6 +278,19 @@ impl Draft {
         }
         reasons
     }
+}
+
+/// Replaces the placeholder where it is a whole word, unlike in `APP_KEY`.
+fn with_name(notice: &str, name: &str) -> String {
+    let is_between = |one: char| !one.is_ascii_alphanumeric() && one != '_';
+    let pieces =
+        notice
+            .split_inclusive(is_between)
+            .map(|piece| match piece.trim_end_matches(is_between) {
+                APP => piece.replacen(APP, name, 1),
+                _ => piece.to_owned(),
+            });
+    pieces.collect()
 }
 
 /// Converts a name to one that is valid for an application.

@@ -13,6 +13,8 @@ const VERSION: VersionSource = VersionSource {
     files: &[".go-version"],
     numbers: 2,
 };
+/// From this version on, Go downloads a newer one if a module needs that.
+const FETCHES_ITSELF: &str = "1.21";
 /// The usual names of the server in a project with several programs.
 const SERVERS: [&str; 4] = ["web", "server", "api", "app"];
 
@@ -23,7 +25,12 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     if !source.has(why) {
         return false;
     }
-    draft.language = Some(VERSION.language(source, draft, None, why));
+    let oldest = module
+        .iter()
+        .flat_map(|text| text.lines())
+        .find_map(|line| line.strip_prefix("go "));
+    let range = oldest.map(|oldest| (format!(">={} || >={FETCHES_ITSELF}", oldest.trim()), FILE));
+    draft.language = Some(VERSION.language(source, draft, range, why));
     let Some(module) = module else {
         draft.prepare("mkdir -p bin && go build -o bin/main *.go", why);
         draft.serve(Program::Shell("bin/main".to_owned()), why);

@@ -24,6 +24,17 @@ const ROOTS: [(&str, &str); 5] = [
     ("index.php", "."),
 ];
 
+/// Debian's packages that have other names than their extensions.
+const PACKAGES: [(&str, &[&str]); 4] = [
+    ("sqlite3", &["pdo_sqlite"]),
+    ("mysql", &["pdo_mysql", "mysqli", "mysqlnd"]),
+    ("pgsql", &["pdo_pgsql"]),
+    (
+        "xml",
+        &["dom", "simplexml", "xmlreader", "xmlwriter", "xsl"],
+    ),
+];
+
 /// Adds a PHP project; returns false for other projects.
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let root = root(source);
@@ -49,10 +60,23 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         };
         parent.get(keys[2])?.as_str().map(str::to_owned)
     };
-    let range = range(["config", "platform", "php"]).or_else(|| range(["require", "", "php"]));
+    // The packages were chosen for this version, and work with later ones.
+    let platform = range(["config", "platform", "php"]).map(|version| format!("^{version}"));
+    let range = platform.or_else(|| range(["require", "", "php"]));
     let range = range.map(|range| (range, FILE));
     draft.language = Some(VERSION.language(source, draft, range, why));
-    if composer.get("require").is_some() {
+    check_extensions(source, draft, &composer);
+    // With committed packages, nodes need no Composer.
+    let is_ignored = source.text(".gitignore").is_some_and(|text| {
+        text.lines()
+            .any(|line| line.trim().trim_matches(['/', '*']) == "vendor")
+    });
+    let has_packages =
+        !is_ignored && (source.read)("vendor/autoload.php").is_some() && !source.has(".pmignore");
+    if composer.get("require").is_some() && has_packages {
+        draft.prepare("! type -P composer || composer install --no-dev --no-interaction --no-progress --optimize-autoloader", "vendor/autoload.php");
+    } else if composer.get("require").is_some() {
+        draft.require("composer", "apt install composer", FILE);
         let install = "composer install --no-dev --no-interaction --no-progress --no-scripts";
         let install = match source.has("composer.lock") {
             true => format!("cached vendor composer.lock {FILE} -- {install}"),
@@ -73,6 +97,49 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         draft.serve(Program::Pages(root.to_owned()), file);
     }
     true
+}
+
+/// Makes the build stop at once if PHP lacks extensions, and name their packages on Debian and Ubuntu.
+fn check_extensions(source: &Source<'_>, draft: &mut Draft, composer: &Value) {
+    let lock = source.text("composer.lock").unwrap_or_default();
+    let required = composer
+        .get("require")
+        .and_then(Value::as_object)
+        .into_iter()
+        .flat_map(|all| all.keys());
+    let names = required
+        .filter_map(|name| name.strip_prefix("ext-"))
+        .filter(|name| {
+            let is_replaced = lock.contains(&format!("polyfill-{name}"))
+                || composer
+                    .pointer(&format!("/config/platform/ext-{name}"))
+                    .is_some();
+            !is_replaced
+                && name
+                    .chars()
+                    .all(|one| one.is_ascii_alphanumeric() || one == '_')
+        });
+    let pairs = names.map(|name| {
+        let name = name.to_ascii_lowercase();
+        let package = PACKAGES
+            .iter()
+            .find(|(_, extensions)| extensions.contains(&&*name));
+        format!(
+            "{name}:php-{}",
+            package.map_or(&*name, |(package, _)| package)
+        )
+    });
+    let pairs = pairs.collect::<Vec<_>>().join(" ");
+    if !pairs.is_empty() {
+        let find = format!(
+            "for one in {pairs}; do php -m | grep -ix ${{one%:*}} >/dev/null || echo ${{one#*:}}; done | sort -u"
+        );
+        let advice = "echo 'PHP lacks extensions on this node: it needs apt install' $missing >&2";
+        draft.prepare(
+            format!("missing=$({find}); [ -z \"$missing\" ] || {{ {advice}; exit 1; }}"),
+            FILE,
+        );
+    }
 }
 
 /// The directory with the public pages, and the page that identifies it.

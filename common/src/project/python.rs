@@ -1,5 +1,7 @@
 //! Python: packages installed by pip or uv in a virtual environment, and the web server for the framework.
 
+mod server;
+
 use super::Source;
 use super::draft::{Command, Draft, Program};
 use super::version::VersionSource;
@@ -33,8 +35,6 @@ const PACKAGES: [(&str, &str); 6] = [
     ("pyproject.toml", ".venv/bin/pip install ."),
     ("setup.py", ".venv/bin/pip install ."),
 ];
-/// Modules that usually contain the application, the most likely first.
-const MODULES: [&str; 5] = ["wsgi.py", "asgi.py", "app.py", "main.py", "server.py"];
 
 /// Adds a Python project; returns false for other projects.
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
@@ -50,12 +50,15 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let project = project.map(|range| (range, "pyproject.toml"));
     draft.language = Some(VERSION.language(source, draft, project, why));
     draft.set("PYTHONUNBUFFERED", "1");
-    let server = draft.lacks_processes().then(|| server(source)).flatten();
+    let server = draft
+        .lacks_processes()
+        .then(|| server::find(source))
+        .flatten();
     if source.has("bin/pre_compile") {
         draft.prepare("bash bin/pre_compile", "bin/pre_compile");
     }
     if let Some((file, install)) = packages {
-        let missing = server.as_ref().map_or("", |(_, package, _)| package);
+        let missing = server.as_ref().map_or("", |server| server.package);
         let mut commands = format!("python -m venv .venv && {install}");
         if !missing.is_empty() && !names_package(source, missing) {
             commands = format!("{commands} && .venv/bin/pip install {missing}");
@@ -81,8 +84,8 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     if source.has("bin/post_compile") {
         draft.prepare("bash bin/post_compile", "bin/post_compile");
     }
-    if let Some((command, _, why)) = server {
-        draft.serve(Program::Shell(command), &why);
+    if let Some(server) = server {
+        draft.serve(Program::Shell(server.command), &server.why);
     }
     true
 }
@@ -153,66 +156,4 @@ pub(super) fn settings_with<'a>(source: &Source<'a>, wanted: &str) -> Option<&'a
 fn names_package(source: &Source<'_>, name: &str) -> bool {
     let mut files = PACKAGES.iter().filter_map(|(file, _)| source.text(file));
     files.any(|text| text.to_ascii_lowercase().contains(name))
-}
-
-/// The command that serves the application, the package that it needs, and the file that it comes from. By default,
-/// Gunicorn listens before it has loaded the application. With `--preload`, a broken application never listens, and so
-/// does not replace a working one.
-fn server(source: &Source<'_>) -> Option<(String, &'static str, String)> {
-    if source.has("manage.py") {
-        let mut modules = source
-            .paths
-            .iter()
-            .filter_map(|path| path.strip_suffix("/wsgi.py"));
-        let project = modules.find(|module| !module.contains(['/', '.']))?;
-        let command = format!("gunicorn --preload --bind 0.0.0.0:$PORT {project}.wsgi");
-        return Some((command, "gunicorn", format!("{project}/wsgi.py")));
-    }
-    let found = MODULES.iter().find_map(|file| {
-        let text = source.text(file)?;
-        let module = file.strip_suffix(".py")?;
-        let variable = |class: &str| {
-            let mut lines = text.lines();
-            lines.find_map(|line| {
-                let (name, value) = line.split_once('=')?;
-                let name = name.trim_end();
-                let is_name = !name.is_empty()
-                    && name
-                        .chars()
-                        .all(|one| one.is_ascii_alphanumeric() || one == '_');
-                let value = value.trim_start();
-                // `flask.Flask(…)`
-                let value = value
-                    .split_once('.')
-                    .filter(|(module, _)| !module.contains('('))
-                    .map_or(value, |(_, value)| value);
-                (is_name && value.starts_with(class)).then(|| name.to_owned())
-            })
-        };
-        let is_asynchronous = variable("FastAPI(").or_else(|| variable("Starlette("));
-        if let Some(name) = is_asynchronous {
-            let command = format!("uvicorn --host 0.0.0.0 --port $PORT {module}:{name}");
-            return Some((command, "uvicorn", (*file).to_owned()));
-        }
-        let name = variable("Flask(").or_else(|| {
-            // Tornado has its own server.
-            let is_wsgi = *file == "wsgi.py" || !text.contains("tornado");
-            let has = |entry: &str| is_wsgi && text.lines().any(|line| line.starts_with(entry));
-            let entries = ["def application(", "application =", "application:"];
-            let has_application = entries.iter().any(|entry| has(entry));
-            let has_app = *file == "wsgi.py" && has("app =");
-            let name = if has_application {
-                "application"
-            } else {
-                "app"
-            };
-            (has_application || has_app).then(|| name.to_owned())
-        })?;
-        let command = format!("gunicorn --preload --bind 0.0.0.0:$PORT {module}:{name}");
-        Some((command, "gunicorn", (*file).to_owned()))
-    });
-    found.or_else(|| {
-        let file = MODULES.iter().find(|file| source.has(file))?;
-        Some((format!("python {file}"), "", (*file).to_owned()))
-    })
 }

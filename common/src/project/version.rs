@@ -1,5 +1,10 @@
 //! The language version that a project asks for: in its own file, in the files of `asdf` and `mise`, or as a range.
 
+mod range;
+
+use std::collections::BTreeSet;
+
+use self::range::Tilde;
 use super::Source;
 use super::draft::{Draft, Language};
 use crate::manifest::runtime;
@@ -36,23 +41,104 @@ impl VersionSource {
             let mut lines = text.lines();
             Some((lines.find_map(|line| self.in_line(line))?, *file))
         });
-        let Some((asked, file)) = files.chain(tools).chain(range).next() else {
-            return Language::latest(self.plugin, why);
-        };
         // Java 8 was called 1.8.
-        let asked = match self.plugin {
-            runtime::JAVA => asked.strip_prefix("1.").unwrap_or(&asked).to_owned(),
-            _ => asked,
+        let wishes = files
+            .chain(tools)
+            .chain(range)
+            .map(|(asked, file)| match self.plugin {
+                runtime::JAVA => (asked.strip_prefix("1.").unwrap_or(&asked).to_owned(), file),
+                _ => (asked, file),
+            });
+        let wishes: Vec<(String, &str)> = wishes.collect();
+        if !source.runtimes.is_empty() {
+            return self.among_offered(source, draft, (&wishes, why));
+        }
+        let Some((asked, file)) = wishes.into_iter().next() else {
+            return Language::latest(self.plugin, why);
         };
         if let Some(version) = single(&asked, self.numbers) {
             return Language::new(self.plugin, version, file);
         }
         if !is_any(&asked) {
             draft.notice(format!(
-                "{file} asks for `{asked}`, which is not a single version, so the newest one is used. To choose another, run `pm init` and edit the manifest"
+                "{file} asks for `{asked}`, which is not a single version, so this manifest says `latest`. Without a manifest, `pm deploy` chooses among the cluster's versions"
             ));
         }
         Language::latest(self.plugin, file)
+    }
+
+    /// The first of the `wishes` that the cluster can fulfill. If there is none, the project is refused.
+    fn among_offered(
+        &self,
+        source: &Source<'_>,
+        draft: &mut Draft,
+        (wishes, why): (&[(String, &str)], &str),
+    ) -> Language {
+        let offered = source
+            .runtimes
+            .iter()
+            .filter(|runtime| runtime.plugin == self.plugin);
+        let offered: BTreeSet<Vec<u32>> = offered
+            .map(|runtime| range::numbers(&runtime.version))
+            .collect();
+        // The list also has every abbreviation.
+        let is_complete = |one: &&Vec<u32>| {
+            !offered
+                .iter()
+                .any(|other| other.starts_with(one) && other != *one)
+        };
+        let installed: Vec<&Vec<u32>> = offered.iter().rev().filter(is_complete).collect();
+        let has = installed
+            .iter()
+            .map(|version| dotted(version))
+            .collect::<Vec<_>>()
+            .join(", ");
+        let name = self.plugin.rsplit('.').next().unwrap_or_default();
+        let Some((first, first_file)) = wishes.first() else {
+            return Language::latest(self.plugin, why);
+        };
+        for (asked, file) in wishes {
+            if let Some(version) = self.best(asked, &installed) {
+                if file != first_file {
+                    draft.notice(format!("{first_file} asks for {name} {first}, which no node has; {file} allows {version}"));
+                }
+                return Language::new(self.plugin, version, file);
+            }
+        }
+        let wanted = single(first, self.numbers).unwrap_or_else(|| runtime::LATEST.to_owned());
+        let has = if has.is_empty() { "none" } else { &has };
+        draft.refuse(format!(
+            "{first_file} asks for {name} `{first}`, but the nodes have {has}: run `mise install {name}@{wanted}` there as the agent's user, and restart the agent"
+        ));
+        Language::latest(self.plugin, why)
+    }
+
+    /// The newest of the `installed` versions that is allowed, as short as possible, so that updates count too. Failing
+    /// that, another patch release of the same version will do.
+    fn best(&self, asked: &str, installed: &[&Vec<u32>]) -> Option<String> {
+        let tilde = if self.plugin == runtime::PHP {
+            Tilde::LastMayGrow
+        } else {
+            Tilde::SameMinor
+        };
+        let is_range = asked.starts_with(|first: char| !first.is_ascii_alphabetic())
+            || single(asked, self.numbers).is_none();
+        let allowed = installed
+            .iter()
+            .find(|version| is_range && range::allows(asked, tilde, version));
+        let Some(allowed) = allowed else {
+            let near = range::numbers(
+                &single(asked, self.numbers).filter(|_| !asked.contains(['<', '>', '^']))?,
+            );
+            return installed
+                .iter()
+                .any(|version| version.starts_with(&near))
+                .then(|| dotted(&near));
+        };
+        let short = allowed.get(..self.numbers).unwrap_or(allowed);
+        let is_newest =
+            installed.iter().find(|version| version.starts_with(short)) == Some(allowed);
+        Some(dotted(if is_newest { short } else { allowed }))
     }
 
     /// `nodejs 20.1.0` of `asdf`, `node = "20"` or `node = ["20", "18"]` of `mise`.
@@ -67,13 +153,20 @@ impl VersionSource {
     }
 }
 
+fn dotted(numbers: &[u32]) -> String {
+    numbers
+        .iter()
+        .map(u32::to_string)
+        .collect::<Vec<_>>()
+        .join(".")
+}
+
 /// Files of tools that manage versions of all languages.
 const TOOLS: [&str; 3] = [".tool-versions", "mise.toml", ".mise.toml"];
 
 /// The significant part of a version, if the text determines one: `^20.1` and `20.x` are `20`.
 pub(super) fn single(asked: &str, numbers: usize) -> Option<String> {
-    // If there are several, the last one is usually the newest.
-    let asked = asked.rsplit("||").next()?.trim();
+    let asked = Some(asked.trim()).filter(|asked| !asked.contains('|'))?;
     // Ruby puts a space after the operator.
     let asked = asked.replace("~> ", "~");
     let (lower, upper) = asked.split_once([',', ' ']).unwrap_or((&asked, ""));
@@ -134,7 +227,7 @@ mod tests {
             ("3.11.4", 2, Some("3.11")),
             ("python-3.11.4", 2, Some("3.11")),
             ("v20.1.0", 1, Some("20")),
-            ("^18.2 || ^20.1", 1, Some("20")),
+            ("^18.2 || ^20.1", 1, None),
             ("20.x", 1, Some("20")),
             ("~8.2.0", 2, Some("8.2")),
             ("~> 3.4.0", 2, Some("3.4")),

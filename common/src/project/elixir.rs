@@ -1,0 +1,36 @@
+//! Elixir: compiles with Mix, and runs Phoenix or the project's own application.
+
+use super::Source;
+use super::draft::{Draft, Program};
+
+const FILE: &str = "mix.exs";
+
+/// Adds an Elixir project; returns false for other projects.
+pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
+    let Some(text) = source.text(FILE) else {
+        return false;
+    };
+    draft.require("mix", "apt install elixir erlang-dev", FILE);
+    draft.set("MIX_ENV", "prod");
+    if source.has("mix.lock") {
+        draft.prepare(
+            "mix local.hex --force && mix local.rebar --force && mix deps.get --only prod",
+            "mix.lock",
+        );
+    }
+    draft.prepare("mix compile", FILE);
+    if text.contains("\"assets.deploy\"") {
+        draft.prepare("mix assets.deploy", FILE);
+    }
+    let task = if text.contains("{:phoenix,") {
+        draft.notice("Phoenix needs a secret: unless it is already set, run `pm env set APP SECRET_KEY_BASE --generate`");
+        "phx.server"
+    } else {
+        "run --no-halt"
+    };
+    draft.serve(
+        Program::Shell(format!("mix {task} --no-compile --no-deps-check")),
+        FILE,
+    );
+    true
+}
