@@ -8,7 +8,8 @@
 mod addresses;
 mod auto_rollback;
 mod checks;
-pub(crate) mod claims;
+mod claims;
+pub(crate) mod cluster_hostname;
 mod data;
 pub(crate) mod delete;
 pub(crate) mod deploy;

@@ -1,12 +1,15 @@
 //! The cluster itself: its settings, its workspaces, and the active protocol version.
 
 pub(crate) mod backups;
-pub(crate) mod hostname;
 pub(crate) mod initialize;
 pub(crate) mod protocol;
 pub(crate) mod quota;
 mod recovery;
 pub(crate) mod workspaces;
 
-pub use self::hostname::CLUSTER_HOSTNAME_MAX_BYTES;
+use common::id::HOSTNAME_MAX_BYTES;
+
 pub(crate) use self::quota::VersionPlacement;
+
+/// A generated hostname has version, type, application and workspace before the cluster's.
+pub const CLUSTER_HOSTNAME_MAX_BYTES: usize = HOSTNAME_MAX_BYTES / 2;

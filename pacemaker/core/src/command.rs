@@ -41,6 +41,7 @@ macro_rules! commands {
 
 commands! {
     act { Act }
+    applications::cluster_hostname { SetHostname, ForgetHostname }
     applications::delete { DeleteApplication, DeleteWithoutBackup }
     applications::deploy { Deploy }
     applications::domains { AddDomain, RemoveDomain }
@@ -56,7 +57,6 @@ commands! {
     certificates::keep { KeepCertificate, RemoveCertificate, NoteCertificateFailure }
     certificates::zones { SetDnsZone }
     cluster::backups { OrderClusterBackup, EndClusterBackups, NoteClusterBackup, NoteClusterDownload }
-    cluster::hostname { SetHostname, ForgetHostname }
     cluster::initialize { InitializeCluster }
     cluster::protocol { #[serde(rename = "AdoptRelease")] AdoptProtocol }
     cluster::quota { LimitWorkspace }

@@ -334,9 +334,10 @@ fn names_under_a_former_hostname_work_and_stay_reserved_until_it_is_forgotten() 
             .nodes()
             .into_iter()
             .filter_map(|node| world.state.assignment(node.id, 1));
-        let mut instances = assignments.flat_map(|assignment| assignment.instances);
+        let instances = assignments.flat_map(|assignment| assignment.instances);
         instances
-            .find(|one| one.subject.application_id == hello)
+            .filter(|one| one.subject.application_id == hello)
+            .max_by_key(|one| one.id)
             .and_then(|one| one.hostname)
     };
     assert_eq!(

@@ -3,10 +3,11 @@
 //! The names under a former hostname keep their routes and certificates until it is forgotten, because links, webhooks
 //! and git remotes still use them. Only the names of single versions move at once.
 
-use common::id::{ApplicationId, HOSTNAME_MAX_BYTES, HostPattern};
+use common::id::{ApplicationId, HostPattern};
 use serde::{Deserialize, Serialize};
 
 use crate::applications::claims::{conflicts_with_cluster, is_own};
+use crate::cluster::CLUSTER_HOSTNAME_MAX_BYTES;
 use crate::limits::FORMER_HOSTNAMES_MAX;
 use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
@@ -14,8 +15,6 @@ use crate::state::State;
 use crate::transition::Transition;
 
 const HOSTNAMES: Feature = Feature::third("changing the cluster's hostname");
-/// A generated hostname has version, type, application and workspace before the cluster's.
-pub const CLUSTER_HOSTNAME_MAX_BYTES: usize = HOSTNAME_MAX_BYTES / 2;
 
 /// Generates hostnames under another one from now on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
