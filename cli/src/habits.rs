@@ -40,19 +40,33 @@ const ADVICE: [(&str, &str); 5] = [
     ("exec -it", "`pm run APP -- bash` opens a shell"),
 ];
 
+/// Flags that may be meant for `pm` even after a remote command. Passing them on would run it somewhere else.
+const TARGETS: [&str; 5] = ["--workspace", "--url", "--app", "--type", "--detach"];
+
 /// The command lines that `words` may stand for, the most likely first. The first word is the program.
 pub(crate) fn readings(words: &[&str]) -> Vec<Vec<String>> {
     let owned = |words: Vec<&str>| words.into_iter().map(str::to_owned).collect();
     let [program, typed @ ..] = words else {
         return Vec::new();
     };
+    // The words of a remote command stay as they are.
     if matches!(typed, ["run" | "exec", ..]) && !typed.contains(&"--") {
-        // The words of the command stay as they are.
-        let starts = (3..words.len()).filter(|start| !words[*start].starts_with('-'));
+        let starts = (3..words.len()).filter(|start| {
+            !words[*start].starts_with('-')
+                && !words[*start..]
+                    .iter()
+                    .any(|word| TARGETS.iter().any(|flag| word.starts_with(flag)))
+        });
         return starts
             .map(|start| owned([&words[..start], &["--"], &words[start..]].concat()))
             .collect();
     }
+    let (typed, remote) = typed.split_at(
+        typed
+            .iter()
+            .position(|word| *word == "--")
+            .unwrap_or(typed.len()),
+    );
     let renamed = VERBS
         .iter()
         .find_map(|(theirs, ours)| Some((*ours, after(typed, theirs)?)));
@@ -71,7 +85,7 @@ pub(crate) fn readings(words: &[&str]) -> Vec<Vec<String>> {
         1
     };
     let flag = line.iter().position(|word| ["-a", "--app"].contains(word));
-    let application = match flag {
+    let application = match flag.filter(|flag| flag + 1 < line.len()) {
         Some(flag) => {
             line.remove(flag);
             Some(flag)
@@ -90,7 +104,7 @@ pub(crate) fn readings(words: &[&str]) -> Vec<Vec<String>> {
     {
         words.rotate_right(1);
     }
-    vec![owned([vec![*program], line].concat())]
+    vec![owned([vec![*program], line, remote.to_vec()].concat())]
 }
 
 /// What to type instead of a command that `pm` does not have.
@@ -143,6 +157,7 @@ mod tests {
             ("logs --tail -a shop", "logs shop --follow"),
             ("scale web=2 jobs=1 shop", "scale shop web=2 jobs=1"),
             ("run shop ls -w --json", "run shop -- ls -w --json"),
+            ("run -a shop -- curl -o f", "run shop -- curl -o f"),
             ("run shop --type jobs ls", "run shop --type jobs -- ls"),
         ] {
             assert_eq!(parsed(typed).unwrap(), parsed(meant).unwrap(), "{typed}");
@@ -156,6 +171,7 @@ mod tests {
             ("config", "pm env list"),
             ("logs shop --nonsense", "--nonsense"),
             ("status -a", "-a"),
+            ("run shop rake --workspace test", "rake"),
         ] {
             let error = parsed(typed).unwrap_err();
             assert!(error.contains(said), "{typed}: {error}");

@@ -227,13 +227,7 @@ instances: []
             assert!(next.starts_with(&format!("rename {name} to")), "{next}");
         }
         let error = read("test", directory(&["manifest.json", "app.py"]).path(), None).unwrap_err();
-        assert!(
-            error
-                .next
-                .clone()
-                .unwrap()
-                .starts_with("write a manifest.yml")
-        );
+        assert!(error.why.contains("write a Procfile"), "{}", error.why);
     }
 
     #[test]

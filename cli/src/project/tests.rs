@@ -111,7 +111,7 @@ const EXPECTED: [(&str, &[&str]); 40] = [
         &["`DEBUG` stays `yes`", "VERSION: \"1.10\""],
     ),
     ("procfile-empty", &["the Procfile names no process"]),
-    ("procfile-misnamed", &["not spelt `Procfile`"]),
+    ("procfile-misnamed", &["not spelled `Procfile`"]),
     ("procfile-no-web", &["worker=1"]),
     ("procfile-odd-lines", &["# not a remark"]),
     (

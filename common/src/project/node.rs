@@ -64,11 +64,16 @@ const FOR_DEVELOPERS: [&str; 15] = [
 ];
 /// The scripts that start the application if there is no `start`.
 const STARTS: [&str; 4] = ["start:prod", "prod", "serve", "server"];
-/// Development dependencies whose programs have other names, or which are loaded at the start.
-const NEEDED_LATER: [(&str, &str); 3] = [
-    ("@nestjs/cli", "nest"),
-    ("@babel/node", "babel-node"),
-    ("sequelize-cli", "sequelize"),
+/// Programs that need development dependencies of other names, such as their package or types.
+const NEED_ALL: [&str; 8] = [
+    "tsc",
+    "ts-node",
+    "nest",
+    "babel-node",
+    "babel",
+    "sequelize",
+    "run-s",
+    "run-p",
 ];
 
 /// Adds a Node.js project; returns false for other projects.
@@ -112,18 +117,24 @@ fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value) {
     let entry = entry
         .chain(["server.js", "index.js", "app.js"])
         .chain(program);
-    let mut entry = entry.map(|path| path.trim_start_matches("./"));
+    let entry = entry
+        .map(|path| path.trim_start_matches("./"))
+        .find(|path| source.has(path));
+    // Next.js can be part of the project's own server.
+    let mut servers = SERVERS
+        .iter()
+        .filter(|(tool, _)| *tool != "next" || !source.has("server.js"));
     if is_for_production(&"start") {
         draft.serve(Program::Shell("npm start".to_owned()), FILE);
-    } else if let Some((_, server)) = SERVERS.iter().find(|(tool, _)| uses(package, tool)) {
+    } else if let Some((_, server)) = servers.find(|(tool, _)| uses(package, tool)) {
         draft.serve(Program::Shell((*server).to_owned()), FILE);
     } else if let Some(site) = built(source, package) {
         add_site(draft, &site);
-    } else if static_site::published(source).is_some() {
-        // The site of an unknown tool, which `static_site` adds.
-    } else if let Some(path) = entry.find(|path| source.has(path)) {
+    } else if let Some(path) = entry {
         draft.serve(Program::Shell(format!("node {}", quoted(path))), path);
-    } else if let Some(name) = STARTS.into_iter().find(is_for_production) {
+    } else if let Some(name) = STARTS.into_iter().find(is_for_production)
+        && static_site::published(source).is_none()
+    {
         draft.serve(Program::Shell(format!("npm run {name}")), FILE);
     }
 }
@@ -156,14 +167,13 @@ fn add_cleanup(
         .into_iter()
         .flat_map(|all| all.keys())
         .collect();
-    let is_called = |name: &&String| {
-        called.contains(*name)
-            || NEEDED_LATER
-                .iter()
-                .any(|(package, program)| package == name && called.contains(*program))
-    };
     // Next.js compiles this file at each start.
-    let are_needed = names.iter().any(is_called) || source.has("next.config.ts");
+    let are_needed = names
+        .iter()
+        .map(|name| name.as_str())
+        .chain(NEED_ALL)
+        .any(|name| called.contains(name))
+        || source.has("next.config.ts");
     if let Some(prune) = manager.prune().filter(|_| !names.is_empty() && !are_needed) {
         draft.prepare(prune, FILE);
     }
@@ -298,8 +308,21 @@ fn uses(package: &Value, name: &str) -> bool {
 /// The site that the build creates, if it creates one.
 fn built(source: &Source<'_>, package: &Value) -> Option<Site> {
     let published = static_site::published(source);
-    if let Some((tool, root, assets, build)) =
-        GENERATORS.iter().find(|(tool, ..)| uses(package, tool))
+    let one_page = ONE_PAGE.iter().find(|(tool, _, _)| uses(package, tool));
+    let has_program = package
+        .get("main")
+        .and_then(Value::as_str)
+        .is_some_and(|main| source.has(main))
+        || source.has("server.js");
+    // A generator may be there only for the project's documentation.
+    let is_main_tool = |command: &str| {
+        let program = command.split(' ').next().unwrap_or_default();
+        script(package, "build").is_some_and(|build| build.contains(program))
+            || (one_page.is_none() && !has_program)
+    };
+    if let Some((tool, root, assets, build)) = GENERATORS
+        .iter()
+        .find(|(tool, .., build)| uses(package, tool) && is_main_tool(build))
     {
         // VitePress is often in a directory, which its command names.
         let scripts = ["build", "docs:build"]
@@ -322,7 +345,7 @@ fn built(source: &Source<'_>, package: &Value) -> Option<Site> {
                 .then(|| format!("npx {build} {directory}").trim_end().to_owned()),
         });
     }
-    let (_, root, assets) = ONE_PAGE.iter().find(|(tool, _, _)| uses(package, tool))?;
+    let (_, root, assets) = one_page?;
     let angular = || angular_root(&source.text("angular.json")?);
     Some(Site {
         root: published

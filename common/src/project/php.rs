@@ -60,10 +60,14 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         };
         parent.get(keys[2])?.as_str().map(str::to_owned)
     };
-    // The packages were chosen for this version, and work with later ones.
-    let platform = range(["config", "platform", "php"]).map(|version| format!("^{version}"));
-    let range = platform.or_else(|| range(["require", "", "php"]));
-    let range = range.map(|range| (range, FILE));
+    // The packages were chosen for this version. Without it, any that the project allows will do.
+    let platform = range(["config", "platform", "php"]).filter(|_| !source.runtimes.is_empty());
+    let allowed = range(["require", "", "php"])
+        .or_else(|| Some(format!("^{}", range(["config", "platform", "php"])?)));
+    let range = platform
+        .into_iter()
+        .chain(allowed)
+        .map(|range| (range, FILE));
     draft.language = Some(VERSION.language(source, draft, range, why));
     check_extensions(source, draft, &composer);
     // With committed packages, nodes need no Composer.

@@ -136,7 +136,14 @@ fn required(project: &str) -> Option<String> {
             .contains(&name.trim())
             .then_some(value)
     })?;
-    Some(range.trim().trim_matches(['"', '\'']).to_owned())
+    Some(
+        range
+            .split('#')
+            .next()?
+            .trim()
+            .trim_matches(['"', '\''])
+            .to_owned(),
+    )
 }
 
 /// The Django settings file that contains this text outside comments.

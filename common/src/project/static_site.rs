@@ -15,16 +15,28 @@ const HUGO: [&str; 4] = [
 
 /// The directory that `netlify.toml` publishes, unless that of a server.
 pub(super) fn published(source: &Source<'_>) -> Option<String> {
-    let root = toml_text(&source.text(NETLIFY)?, &["build", "publish"])?;
+    let text = source.text(NETLIFY)?;
+    // With another base, the project is in that directory.
+    let is_here = toml_text(&text, &["build", "base"])
+        .is_none_or(|base| base.trim_matches(['.', '/']).is_empty());
+    let root = toml_text(&text, &["build", "publish"]).filter(|_| is_here)?;
     let root = root.trim_start_matches("./").trim_matches('/');
     (root != ".next").then(|| if root.is_empty() { "." } else { root }.to_owned())
 }
 
 /// Adds a Hugo site, which may also have the files of Go and Node.js; returns false for other projects.
 pub(super) fn add_hugo(source: &Source<'_>, draft: &mut Draft) -> bool {
-    let older = source
-        .text("config.toml")
-        .filter(|text| text.to_ascii_lowercase().contains("baseurl"));
+    let older = source.text("config.toml").filter(|text| {
+        let has_pages = source.paths.iter().any(|path| {
+            ["content/", "layouts/", "themes/"]
+                .iter()
+                .any(|folder| path.starts_with(folder))
+        });
+        has_pages
+            && ["baseURL", "baseurl"]
+                .iter()
+                .any(|key| toml_text(text, &[key]).is_some())
+    });
     let file = HUGO
         .into_iter()
         .find(|file| source.has(file))

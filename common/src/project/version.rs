@@ -23,11 +23,11 @@ pub(super) struct VersionSource {
 
 impl VersionSource {
     /// The runtime, in the version that a file names. Otherwise in that of `range`, or the newest one.
-    pub(super) fn language(
+    pub(super) fn language<'a>(
         &self,
         source: &Source<'_>,
         draft: &mut Draft,
-        range: Option<(String, &str)>,
+        range: impl IntoIterator<Item = (String, &'a str)>,
         why: &str,
     ) -> Language {
         let files = self.files.iter().filter_map(|file| {
@@ -99,7 +99,7 @@ impl VersionSource {
         };
         for (asked, file) in wishes {
             if let Some(version) = self.best(asked, &installed) {
-                if file != first_file {
+                if asked != first {
                     draft.notice(format!("{first_file} asks for {name} {first}, which no node has; {file} allows {version}"));
                 }
                 return Language::new(self.plugin, version, file);

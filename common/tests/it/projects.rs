@@ -546,3 +546,22 @@ fn the_newest_version_of_the_cluster_that_a_project_allows_is_used() {
         &["have 20.20.2, 18.19.1", "mise install node@22"],
     );
 }
+
+#[test]
+fn leftover_files_and_tools_do_not_replace_the_program() {
+    let package = r#"{"main": "server.js", "devDependencies": {"vitepress": "1"}}"#;
+    let node = [
+        ("package.json", package),
+        ("server.js", ""),
+        ("netlify.toml", "[build]\npublish = '.'"),
+    ];
+    let aiohttp = "def create_app():\n  pass\napp = create_app()\nweb.run_app(app)";
+    let python = [
+        ("requirements.txt", ""),
+        ("app.py", aiohttp),
+        ("config.toml", "databaseUrl = 'x'"),
+    ];
+
+    has_all(&launched(&node), &["node server.js"]);
+    has_all(&launched(&python), &["python app.py"]);
+}

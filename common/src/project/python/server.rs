@@ -47,10 +47,14 @@ pub(super) fn find(source: &Source<'_>) -> Option<WebServer> {
         return None;
     }
     let script = MODULES.iter().find(|file| source.has(file));
-    // A script that reads its port starts the application itself.
+    // Such a script starts the application itself.
     let has_own_server = script
         .and_then(|file| source.text(file))
-        .is_some_and(|text| text.contains("PORT"));
+        .is_some_and(|text| {
+            ["PORT", "__main__", ".run("]
+                .iter()
+                .any(|sign| text.contains(sign))
+        });
     let nested = MODULES.iter().chain(&["__init__.py"]).flat_map(|module| {
         source.paths.iter().filter(move |path| {
             let inner = path
@@ -127,14 +131,17 @@ fn application(file: &str, text: &str) -> Option<Application> {
         name if is_asynchronous => Application::Asgi(name),
         name => Application::Wsgi(name),
     };
+    let has_framework = is_asynchronous || text.contains("Flask(");
     let is_entry = file.ends_with("sgi.py");
     let created = text.lines().filter_map(assignment).find(|(name, value)| {
         // `flask.Flask(…)`
-        let called = value.split_once('(').and_then(|(called, _)| called.rsplit('.').next());
+        let called = value
+            .split_once('(')
+            .and_then(|(called, _)| called.rsplit('.').next());
         ["FastAPI", "Starlette", "Flask"].contains(&called.unwrap_or_default())
             // Tornado has its own server.
             || (*name == "application" && (is_entry || !text.contains("tornado")))
-            || (*name == "app" && (is_entry || (called == Some("create_app") && text.contains("def create_app("))))
+            || (*name == "app" && (is_entry || (called == Some("create_app") && has_framework)))
     });
     let defines = |function: &str| text.lines().any(|line| line.starts_with(function));
     let imported = text
@@ -153,14 +160,21 @@ fn application(file: &str, text: &str) -> Option<Application> {
         Some(named("application"))
     } else if let Some(name) = imported.find(|name| ["app", "application"].contains(name)) {
         Some(named(name))
-    } else if !defines("def create_app(") {
+    } else if !has_framework || !text.lines().any(is_plain_factory) {
         None
     } else if is_asynchronous {
         Some(Application::AsgiFactory)
     } else {
-        text.contains("Flask(")
-            .then(|| Application::Wsgi("create_app()".to_owned()))
+        Some(Application::Wsgi("create_app()".to_owned()))
     }
+}
+
+/// True for the definition of a factory that can be called without arguments.
+fn is_plain_factory(line: &str) -> bool {
+    let first = line
+        .strip_prefix("def create_app(")
+        .and_then(|rest| rest.split([',', ')']).next());
+    first.is_some_and(|first| first.is_empty() || first.contains(['=', '*']))
 }
 
 /// The name and the value of a module's variable.

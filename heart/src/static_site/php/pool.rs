@@ -1,7 +1,7 @@
 //! The PHP processes: each instance has one `php-fpm`, which runs as long as the instance.
 
 use std::fs::{self, DirBuilder};
-use std::io::{self, Read as _};
+use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,8 +14,10 @@ use tokio::time::Instant;
 const PROCESSES: u32 = 10;
 /// How long `php-fpm` may take until it listens.
 const START_LIMIT: Duration = Duration::from_secs(15);
-/// How many levels of directories are searched for short tags. Old applications have their settings near the top.
-const SEARCH_DEPTH: u8 = 3;
+/// How many levels of directories are searched for short tags.
+const SEARCH_DEPTH: u8 = 8;
+/// The endings of files that PHP may run or include.
+const SCRIPTS: [&str; 4] = ["php", "phtml", "inc", "tpl"];
 /// Settings for which PHP's defaults are too strict or too lax for a server. A `.user.ini` next to the scripts takes
 /// precedence.
 const SETTINGS: [&str; 7] = [
@@ -126,28 +128,38 @@ impl Drop for Pool {
     }
 }
 
-/// True if a script begins with `<?` instead of `<?php`.
+/// True if a script seems to use `<?` instead of `<?php`. Composer's packages do not.
 fn uses_short_tags(directory: &Path, depth: u8) -> bool {
-    fs::read_dir(directory)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .any(|entry| {
-            let (path, mut start) = (entry.path(), [0; 3]);
-            match entry.file_type() {
-                Ok(kind) if kind.is_dir() => {
-                    depth > 1 && !path.ends_with("vendor") && uses_short_tags(&path, depth - 1)
-                }
-                Ok(kind)
-                    if kind.is_file() && path.extension().is_some_and(|ending| ending == "php") =>
-                {
-                    let read =
-                        fs::File::open(path).and_then(|mut file| file.read_exact(&mut start));
-                    read.is_ok() && start.starts_with(b"<?") && !b"=pPx".contains(&start[2])
-                }
-                Ok(_) | Err(_) => false,
+    let mut entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.any(|entry| {
+        let path = entry.path();
+        let is_script = path
+            .extension()
+            .is_some_and(|ending| SCRIPTS.iter().any(|known| ending == *known));
+        match entry.file_type() {
+            Ok(kind) if kind.is_dir() => {
+                depth > 1 && !path.ends_with("vendor") && uses_short_tags(&path, depth - 1)
             }
-        })
+            Ok(kind) if kind.is_file() && is_script => {
+                fs::read(path).is_ok_and(|bytes| has_short_tag(&String::from_utf8_lossy(&bytes)))
+            }
+            Ok(_) | Err(_) => false,
+        }
+    })
+}
+
+fn has_short_tag(text: &str) -> bool {
+    let mut after_marks = text.match_indices('?').filter_map(|(place, _)| {
+        let (before, rest) = text.split_at(place);
+        rest.get(1..).filter(|_| before.ends_with('<'))
+    });
+    after_marks.any(|rest| {
+        let word = rest.get(..3).unwrap_or_default().to_ascii_lowercase();
+        let begins_code = rest.starts_with(|first: char| {
+            first.is_ascii_alphabetic() || first.is_whitespace() || "$/#}@".contains(first)
+        });
+        begins_code && word != "php" && word != "xml"
+    })
 }
 
 fn is_root() -> bool {
@@ -191,7 +203,7 @@ mod tests {
         fs::write(site.path().join("index.php"), "<?php").unwrap();
         assert!(!uses_short_tags(site.path(), SEARCH_DEPTH));
 
-        fs::write(site.path().join("lib/config.php"), "<?\r\n$key = 1;").unwrap();
+        fs::write(site.path().join("lib/config.php"), "<p><?\r\n$key = 1;").unwrap();
 
         assert!(uses_short_tags(site.path(), SEARCH_DEPTH));
     }
