@@ -59,7 +59,7 @@ pub(crate) enum ClusterVerb {
 Machines are upgraded one at a time, the leader last. After each, everything that was healthy must be healthy again;
 otherwise, the upgrade stops and says how to go back. Running it again continues where it stopped.")]
 pub(crate) struct UpgradeArguments {
-    /// How to reach machines with `ssh` [default: as `pm up` did, or else root@ADDRESS].
+    /// How to reach machines with `ssh`. By default, as `pm up` did, or else root@ADDRESS.
     #[arg(value_name = "USER@HOST")]
     pub(crate) machines: Vec<String>,
     /// A configuration file for `ssh`, instead of ~/.ssh/config.
