@@ -49,8 +49,8 @@ await tell(modules, pictures, async (open) => {
   await press(page, "End all other sessions");
   await other.getByRole("heading", { name: "Sign in" }).waitFor();
 
-  const key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcH <b>laptop</b>";
-  await page.getByLabel("Public key").fill(key);
+  const publicKey = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcH <b>laptop</b>";
+  await page.getByLabel("Public key").fill(publicKey);
   await press(page, "Add key");
   await page.getByRole("rowheader", { name: "<b>laptop</b>" }).waitFor();
 
