@@ -62,7 +62,7 @@ fn a_missing_manifest_is_named() {
     for verb in ["validate", "deploy"] {
         let said = pm(directory.path(), &[verb, path]);
         assert_eq!(said.code, 1);
-        assert!(said.stderr.contains("manifest.yml"), "{}", said.stderr);
+        assert!(said.stderr.contains("a Procfile"), "{}", said.stderr);
     }
 }
 

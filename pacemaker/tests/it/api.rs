@@ -106,8 +106,13 @@ async fn token_of_a_node_serves_hearts_and_routers_only() {
         "DELETE /v1/sessions/current",
     ];
     // Where there are no certificates, a pacemaker is a node like others.
-    // The endpoints of the account answer that a node has none.
-    let allowed_under = ["/v1/packages/", "/v1/replicas/", "/v1/account"];
+    // The endpoints of the account and its SSH keys answer that a node has none.
+    let allowed_under = [
+        "/v1/packages/",
+        "/v1/replicas/",
+        "/v1/account",
+        "/v1/ssh-keys",
+    ];
 
     for (method, path) in operations(&pacemaker).await {
         let operation = format!("{method} {path}");
@@ -375,6 +380,7 @@ async fn operations(pacemaker: &Pacemaker) -> Vec<(Method, String)> {
             .replace("{domain}", "example.com")
             .replace("{hostname}", "example.com")
             .replace("{token}", "1")
+            .replace("{key}", "1")
             .replace("{session}", "1")
             .replace("{workspace}", "trial");
         for method in methods.as_object().unwrap().keys() {
