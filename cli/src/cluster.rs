@@ -59,13 +59,13 @@ pub(crate) enum ClusterVerb {
 Machines are upgraded one at a time, the leader last. After each, everything that was healthy must be healthy again;
 otherwise, the upgrade stops and says how to go back. Running it again continues where it stopped.")]
 pub(crate) struct UpgradeArguments {
-    /// How to reach machines with `ssh`. By default, as `pm up` did, or else root@ADDRESS.
+    /// The `ssh` destinations of the machines. By default, as `pm up` did, or else root@ADDRESS.
     #[arg(value_name = "USER@HOST")]
     pub(crate) machines: Vec<String>,
     /// A configuration file for `ssh`, instead of ~/.ssh/config.
     #[arg(long, env = "PM_SSH_CONFIG", value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
     pub(crate) ssh_config: Option<PathBuf>,
-    /// How long the cluster may take to be healthy again after each machine.
+    /// The longest wait for a healthy cluster after each machine.
     #[arg(long, value_name = "TIME", default_value = "2m")]
     pub(crate) timeout: Time,
 }

@@ -40,7 +40,7 @@ pub(crate) struct Login {
     /// When they were last fetched.
     #[serde(default)]
     pub(crate) refreshed: Timestamp,
-    /// How `pm up` has reached each node with `ssh`; none for this machine.
+    /// The `ssh` destination that `pm up` used for each node; none for this machine.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) machines: BTreeMap<u64, Option<String>>,
     /// The target version of an unfinished upgrade, and the healthy instances of each type before it.

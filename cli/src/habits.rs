@@ -107,7 +107,7 @@ pub(crate) fn readings(words: &[&str]) -> Vec<Vec<String>> {
     vec![owned([vec![*program], line, remote.to_vec()].concat())]
 }
 
-/// What to type instead of a command that `pm` does not have.
+/// The replacement for a command that `pm` does not have.
 pub(crate) fn advice(words: &[&str]) -> Option<&'static str> {
     let mut known = ADVICE
         .iter()

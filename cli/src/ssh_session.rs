@@ -26,7 +26,7 @@ use crate::value::STANDARD_STREAM;
 use crate::verbs::{self, Arguments, Verb, connected};
 
 const DOING: &str = "run the command over SSH";
-/// How long a dying agent may take to close the rest of its pipes after the first.
+/// The longest wait for a dying agent to close the rest of its pipes after the first.
 const DEATH_MILLISECONDS: u16 = 100;
 
 /// The command line of the session. No shell sees it.

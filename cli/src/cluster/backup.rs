@@ -133,7 +133,7 @@ async fn download(connection: &Connection, path: &Path) -> Result<(), CommandErr
         json!({ "file": path, "size": size, "missing_packages": backup.missing_packages() });
     connection.output.result(&result, |_| {
         format!(
-            "Wrote and checked {} ({}). Keep it where nobody else can read it: it has the key to all secrets.\n{}",
+            "Wrote and checked {} ({}). Keep it private: it has the key to all secrets.\n{}",
             path.display(),
             bytes(size),
             missing_packages(&backup).unwrap_or_default()

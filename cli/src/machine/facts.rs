@@ -1,4 +1,4 @@
-//! What `pm up` needs to know about a machine: whether it is a node, its ports, its program and its firewall.
+//! The facts about a machine that `pm up` needs: whether it is a node, its ports, its program and its firewall.
 
 use std::path::{Path, PathBuf};
 

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 
 use super::service::run;
 
-/// How long a connection may take before it counts as dropped: long enough to send its first packet twice.
+/// The time after which a connection counts as dropped: long enough to send its first packet twice.
 const CONNECT_PATIENCE: Duration = Duration::from_millis(2500);
 
 /// The firewall that is active on a machine.
@@ -46,7 +46,7 @@ impl Firewall {
         }
     }
 
-    /// How to open a range of ports, to everyone or to one address.
+    /// The commands that open a range of ports, to everyone or to one address.
     pub(crate) fn opening(&self, (first, last): (u16, u16), from: Option<&str>) -> String {
         let range = |dash| {
             if first == last {

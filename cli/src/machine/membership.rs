@@ -30,9 +30,9 @@ const HTTPS_PORTS: [u16; 2] = [443, 4254];
 const SSH_PORTS: [u16; 2] = [2222, 4252];
 /// The file in the data directory with the token of a join that is under way.
 const JOIN_TOKEN: &str = "join-token";
-/// How long a pacemaker may take to show that it is alive.
+/// The longest wait for a pacemaker to show that it is alive.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(3);
-/// How long a pacemaker that has just started may take to have a leader.
+/// The longest wait for a leader after a pacemaker has started.
 const LEADER_PATIENCE: Duration = Duration::from_secs(30);
 /// The time between two attempts meanwhile.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(200);

@@ -35,7 +35,7 @@ const SETTINGS: [&str; 6] = [
     "ROUTER_PORT",
     "ROUTER_HTTPS_PORT",
 ];
-/// How long an agent may take to start. It takes a second, and more with thousands of instances to take over.
+/// The longest wait for an agent to start. It takes a second, and more with thousands of instances to take over.
 const START_PATIENCE: Duration = Duration::from_secs(45);
 /// The time between two looks meanwhile.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
