@@ -83,6 +83,22 @@ fn mask(length: u32) -> u128 {
         .unwrap_or(0)
 }
 
+/// The header in which a router names the visitor behind several proxies. It counts only if `Connection` names it:
+/// routers of all releases remove a client's `Connection`, so a visitor cannot forge that.
+pub const VISITOR_HEADER: &str = "x-forwarded-visitor";
+
+/// The address in an entry of `X-Forwarded-For`. Some proxies add a port.
+#[must_use]
+pub fn forwarded_address(entry: &str) -> Option<IpAddr> {
+    let entry = entry.trim();
+    let with_port = || {
+        entry
+            .parse::<std::net::SocketAddr>()
+            .map(|address| address.ip())
+    };
+    entry.parse().or_else(|_| with_port()).ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use common::network::{VISITOR_HEADER, forwarded_address};
+use http::header::CONNECTION;
 use http::{HeaderMap, Method, Request, Uri};
 
 use super::path::RequestPath;
@@ -42,12 +44,18 @@ impl<'a> Visitor<'a> {
 }
 
 /// The router appends an address behind a proxy only if it trusts the proxy. The last address is then the proxy's, and
-/// the one before it is the visitor's.
+/// the one before it is the visitor's, unless the router names another.
 fn forwarded_for(headers: &HeaderMap) -> Option<IpAddr> {
+    if headers
+        .get(CONNECTION)
+        .is_some_and(|names| names == VISITOR_HEADER)
+    {
+        return forwarded_address(headers.get(VISITOR_HEADER)?.to_str().ok()?);
+    }
     let list = headers.get("x-forwarded-for")?.to_str().ok()?;
     let mut addresses = list.rsplit(',').map(str::trim);
     let last = addresses.next();
-    addresses.next().or(last)?.parse().ok()
+    forwarded_address(addresses.next().or(last)?)
 }
 
 #[cfg(test)]
@@ -64,5 +72,20 @@ mod tests {
 
         assert_eq!(visitor("192.0.2.1"), "192.0.2.1");
         assert_eq!(visitor("203.0.113.9, 192.0.2.1, 10.0.0.1"), "192.0.2.1");
+    }
+
+    #[test]
+    fn only_the_router_can_name_the_visitor() {
+        let mut headers = HeaderMap::new();
+        headers.insert(
+            "x-forwarded-for",
+            "192.0.2.7, 10.0.0.1, 10.0.0.2".parse().unwrap(),
+        );
+        headers.insert(VISITOR_HEADER, "192.0.2.7".parse().unwrap());
+        assert_eq!(forwarded_for(&headers).unwrap().to_string(), "10.0.0.1");
+
+        headers.insert(CONNECTION, VISITOR_HEADER.parse().unwrap());
+
+        assert_eq!(forwarded_for(&headers).unwrap().to_string(), "192.0.2.7");
     }
 }

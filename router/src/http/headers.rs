@@ -6,6 +6,8 @@
 //! `_` instead of `-` are treated alike, because CGI-like servers cannot tell them apart. Several `Cookie` lines are
 //! joined into one. `Host`, `traceparent` and everything else pass unchanged; no `Via` is added.
 
+use std::net::IpAddr;
+
 use http::header::{
     CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, HOST, HeaderMap, HeaderName, HeaderValue,
     PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, TE, TRAILER, TRANSFER_ENCODING, UPGRADE,
@@ -15,6 +17,7 @@ const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
+const VISITOR: HeaderName = HeaderName::from_static(common::network::VISITOR_HEADER);
 /// Identifies a request in all logs.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
@@ -76,6 +79,40 @@ pub(crate) fn forward_request(
         .entry(FORWARDED_PORT)
         .or_insert_with(|| proxy_port.unwrap_or_else(|| origin.port.clone()));
     id
+}
+
+/// Finds the visitor behind trusted proxies: the last address that is not trusted. Behind more than one proxy, the
+/// backend cannot tell that from the list, so this adds a header with it. `headers` are those for the backend.
+pub(crate) fn name_visitor(
+    headers: &mut HeaderMap,
+    is_trusted: impl Fn(IpAddr) -> bool,
+) -> Option<IpAddr> {
+    let mut found = None;
+    // The last address is that of the nearest proxy.
+    for (proxies, entry) in headers
+        .get(&FORWARDED_FOR)?
+        .as_bytes()
+        .rsplit(|byte| *byte == b',')
+        .enumerate()
+        .skip(1)
+    {
+        let Some(address) = std::str::from_utf8(entry)
+            .ok()
+            .and_then(common::network::forwarded_address)
+        else {
+            break;
+        };
+        found = Some((address, proxies));
+        if !is_trusted(address) {
+            break;
+        }
+    }
+    let (address, proxies) = found?;
+    if proxies > 1 {
+        headers.insert(VISITOR, HeaderValue::try_from(address.to_string()).ok()?);
+        headers.insert(CONNECTION, VISITOR.into());
+    }
+    Some(address)
 }
 
 /// The port in the host that the visitor asked for, or else the usual one of the scheme.

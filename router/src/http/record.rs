@@ -1,5 +1,6 @@
 //! The metrics and log record of one request, written when the request ends for any reason.
 
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -63,6 +64,8 @@ struct Head {
     uri: Uri,
     host: Option<HeaderValue>,
     request_id: Option<HeaderValue>,
+    /// The client, or the visitor behind a trusted one.
+    remote: SocketAddr,
 }
 
 impl Record {
@@ -75,6 +78,7 @@ impl Record {
                 uri: request.uri().clone(),
                 host: host(request),
                 request_id: None,
+                remote: client.remote,
             })
         });
         Self {
@@ -120,6 +124,13 @@ impl Record {
     pub(crate) fn set_request_id(&mut self, id: HeaderValue) {
         if let Some(head) = &mut self.head {
             head.request_id = Some(id);
+        }
+    }
+
+    /// Logs this address instead of the proxy's. Its port is unknown.
+    pub(crate) fn set_visitor(&mut self, visitor: IpAddr) {
+        if let Some(head) = &mut self.head {
+            head.remote = SocketAddr::new(visitor, 0);
         }
     }
 
@@ -289,7 +300,7 @@ impl Record {
         };
         Some(Line {
             time: SystemTime::now(),
-            remote: self.client.remote,
+            remote: head.remote,
             scheme: self.client.scheme.as_str(),
             method: &head.method,
             uri: &head.uri,

@@ -97,6 +97,45 @@ async fn a_trusted_clients_word_is_passed_on() {
 }
 
 #[tokio::test]
+async fn visitor_behind_two_proxies_is_the_last_address_that_is_not_trusted() {
+    let application = Application::start("one").await;
+    let world = World::start_with(|config| {
+        config.trusted_clients = ["127.0.0.0/8", "10.0.0.0/8"]
+            .map(|range| range.parse().unwrap())
+            .into();
+    })
+    .await;
+    world
+        .publish(&[("one.test", route(&[(1, application.address)]))])
+        .await;
+    let seen = async |list: &str| {
+        let request = world.request(reqwest::Method::GET, "one.test", "/headers");
+        let forged = request
+            .header("connection", "x-forwarded-visitor")
+            .header("x-forwarded-visitor", "10.6.6.6");
+        forged
+            .header("x-forwarded-for", list)
+            .send()
+            .await
+            .unwrap()
+            .text()
+            .await
+            .unwrap()
+    };
+
+    let behind_two = seen("10.6.6.6, 192.0.2.7:5000, 10.0.0.1").await;
+    let behind_one = seen("10.6.6.6, 192.0.2.7").await;
+
+    for line in [
+        "x-forwarded-visitor: 192.0.2.7",
+        "connection: x-forwarded-visitor",
+    ] {
+        assert!(behind_two.contains(line), "{behind_two}");
+    }
+    assert!(!behind_one.contains("visitor"), "{behind_one}");
+}
+
+#[tokio::test]
 async fn hop_by_hop_headers_of_a_response_stay_behind() {
     let backend = Script::start(|mut stream: TcpStream, _| async move {
         let mut wire = [0; 1024];

@@ -58,6 +58,12 @@ impl PreparedRequest {
         let headers = &mut parts.headers;
         let id = headers::forward_request(headers, &origin, || worker.random.request_id());
         record.set_request_id(id);
+        if client.is_trusted
+            && let Some(visitor) =
+                headers::name_visitor(headers, |address| worker.is_trusted(address))
+        {
+            record.set_visitor(visitor);
+        }
         let is_secure =
             client.scheme == Scheme::Https || (client.is_trusted && headers::says_https(headers));
         let upgrade = upgrade.map(|(protocol, client_side)| {
