@@ -17,6 +17,7 @@ mod limits;
 pub(crate) mod lookup;
 pub(crate) mod own;
 pub(crate) mod pem;
+mod renewal_information;
 mod sealed;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -33,6 +34,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::acme::read_customer_key;
 use self::limits::Limits;
+pub(crate) use self::renewal_information::RenewalInformation;
 pub(crate) use self::sealed::{for_routers, known, seal_customer_key, seal_key};
 use crate::duties::{AttemptOutcome, Duty};
 use crate::one_off::OneOffs;

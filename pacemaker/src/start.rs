@@ -21,7 +21,7 @@ use crate::backups::{
     Upgrades,
 };
 use crate::blobs::{Blobs, CronLogs, Packages};
-use crate::certificates::CertificateKeeper;
+use crate::certificates::{CertificateKeeper, RenewalInformation};
 use crate::cluster_backup::ScheduledBackups;
 use crate::config::Config;
 use crate::crash_point::Crash;
@@ -273,7 +273,9 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
         proposer: proposer.clone(),
         sender: api.sender(),
     }));
-    tasks.spawn(duties.run(CertificateKeeper::new(proposer, one_offs)));
+    let certificates = CertificateKeeper::new(proposer, one_offs);
+    tasks.spawn(duties.clone().run(RenewalInformation(certificates.clone())));
+    tasks.spawn(duties.run(certificates));
 }
 
 fn node_requests(config: &Config) -> Result<NodeRequests, Error> {

@@ -93,6 +93,55 @@ async fn domains_get_certificates_that_browsers_take_and_new_ones_before_they_en
     Ok(())
 }
 
+#[tokio::test]
+async fn authority_is_followed_through_redirects_and_decides_when_to_renew_and_to_retry()
+-> Result<()> {
+    const LIMITED: &str = "limited.example.test";
+    if !Authority::is_possible()? {
+        return Ok(());
+    }
+    let options = DevOptions {
+        https: true,
+        hosts: vec![SHOP.to_owned(), LIMITED.to_owned()],
+        deploy: Some(Path::new(env!("CARGO_MANIFEST_DIR")).join("../manifests/hello")),
+        ..DevOptions::default()
+    };
+    let cluster = DevProcess::start_with(options).await?;
+    let authority = Authority::start_with_proxies(&cluster).await?;
+    eventually("the sample runs", || async {
+        cluster.application("hello").await.ok()?.current
+    })
+    .await?;
+    authority.is_used_by(&cluster).await?;
+
+    for domain in [SHOP, LIMITED] {
+        cluster
+            .pm(&["domain", "add", "hello", domain])
+            .await?
+            .success()?;
+    }
+
+    eventually("a certificate for 90 days is replaced", || async {
+        authority.saw_replacement().then_some(())
+    })
+    .await?;
+    let again = eventually("the limit is recorded", || async {
+        let listed = cluster
+            .pm(&["cert", "list", "--format", "json"])
+            .await
+            .ok()?;
+        let view: CertificatesView = listed.json().ok()?;
+        view.missing
+            .into_iter()
+            .find(|one| one.name == LIMITED && one.why.contains("too many"))?
+            .again
+    });
+    let pause = again.await?.since(pacemaker_client::tls::wall_clock());
+    assert!((500_000..=600_000).contains(&pause.0), "{pause:?}");
+    cluster.passed();
+    Ok(())
+}
+
 /// People who open the page again and again, each time with a new connection.
 struct Visitors {
     answered: Arc<AtomicU64>,

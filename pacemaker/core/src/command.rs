@@ -54,7 +54,7 @@ commands! {
     applications::scale { Scale }
     applications::versions { StartVersion, StopVersion, PromoteVersion, DeregisterVersion, Rollback }
     certificates::authority { SetAuthority, NoteAccount }
-    certificates::keep { KeepCertificate, RemoveCertificate, NoteCertificateFailure }
+    certificates::keep { KeepCertificate, RemoveCertificate, RenewEarly, NoteCertificateFailure }
     certificates::zones { SetDnsZone }
     cluster::backups { OrderClusterBackup, EndClusterBackups, NoteClusterBackup, NoteClusterDownload }
     cluster::initialize { InitializeCluster }

@@ -9,10 +9,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use common::secret::Secret;
 use instant_acme::{
-    Account, AccountCredentials, AuthorizationStatus, ChallengeType, ExternalAccountKey,
-    Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem, RetryPolicy,
+    Account, AccountCredentials, AuthorizationStatus, CertificateIdentifier, ChallengeType,
+    ExternalAccountKey, Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem, RetryPolicy,
 };
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 
 use super::dns::{DnsEditor, Record};
 use super::http::Http;
@@ -124,18 +126,49 @@ pub(super) async fn create_account(
     Ok((serde_json::to_string(&credentials)?, thumbprint))
 }
 
-/// Gets a certificate for one hostname, or with `dns` for a wildcard.
+/// Opens the cluster's account.
+pub(super) async fn open_account(http: &Http, credentials: &Secret) -> Result<Account, AcmeError> {
+    let credentials: AccountCredentials = serde_json::from_str(credentials.reveal())?;
+    Ok(Account::builder_with_http(Box::new(http.clone()))
+        .from_credentials(credentials)
+        .await?)
+}
+
+/// The ID by which an authority knows the first certificate of a chain (RFC 9773).
+pub(super) fn certificate_id(chain: &str) -> Option<CertificateIdentifier<'static>> {
+    let certificate = CertificateDer::from_pem_slice(chain.as_bytes()).ok()?;
+    CertificateIdentifier::try_from(&certificate)
+        .ok()
+        .map(CertificateIdentifier::into_owned)
+}
+
+/// Orders a certificate. Naming the one that it replaces can exempt it from rate limits.
+async fn order(account: &Account, name: &str, replaces: Option<&str>) -> Result<Order, AcmeError> {
+    let identifiers = [Identifier::Dns(name.to_owned())];
+    if let Some(id) = replaces.and_then(certificate_id) {
+        match account
+            .new_order(&NewOrder::new(&identifiers).replaces(id))
+            .await
+            .map_err(AcmeError::from)
+        {
+            // The authority does not support it, or counts an earlier attempt as the replacement.
+            Err(error) if !error.is_limit() => {
+                tracing::debug!(hostname = name, %error, "ordering without `replaces`");
+            }
+            ordered => return ordered,
+        }
+    }
+    Ok(account.new_order(&NewOrder::new(&identifiers)).await?)
+}
+
+/// Gets a certificate for one hostname, or with `dns` for a wildcard. `replaces` is the chain of its present one.
 pub(super) async fn obtain(
-    acme: &Acme,
-    credentials: &Secret,
+    account: &Account,
     name: &str,
+    replaces: Option<&str>,
     dns: Option<&DnsEditor>,
 ) -> Result<Read, AcmeError> {
-    let credentials: AccountCredentials = serde_json::from_str(credentials.reveal())?;
-    let builder = Account::builder_with_http(Box::new(Http::new(acme.roots.as_deref())?));
-    let account = builder.from_credentials(credentials).await?;
-    let identifiers = [Identifier::Dns(name.to_owned())];
-    let mut order = account.new_order(&NewOrder::new(&identifiers)).await?;
+    let mut order = order(account, name, replaces).await?;
     let mut record = None;
     let looked = match show(&mut order, name, dns, &mut record).await {
         Ok(()) => order.poll_ready(&PATIENCE).await.map_err(AcmeError::from),

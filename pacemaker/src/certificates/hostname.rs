@@ -13,6 +13,7 @@ use pacemaker_core::command::{Command, KeepCertificate, NoteCertificateFailure};
 use tokio::time::timeout;
 
 use super::dns::DnsEditor;
+use super::http::Http;
 use super::lookup::{LookupResult, Resolution, look};
 use super::pem::Read;
 use super::sealed::{KEY, known};
@@ -40,9 +41,9 @@ enum Reason {
     /// Wait longer each time.
     Refusal,
     /// Wait because of the authority's rate limit.
-    Limit,
+    Limit(Span),
     /// Wait because the authority does not answer, or has a problem of its own.
-    Away,
+    Away(Span),
     /// Wait this long, because the new certificate would otherwise be renewed at once.
     Short(Span),
 }
@@ -214,12 +215,12 @@ impl CertificateKeeper {
                 let ends = due.ends.filter(|ends| now < *ends);
                 pause_after(due.failures, ends.map(|ends| ends.since(now)))
             }
-            Reason::Limit => {
-                self.limits().refuse(&authority.name(), name, now);
-                limits::PAUSE
+            Reason::Limit(pause) => {
+                self.limits()
+                    .refuse(&authority.name(), name, now.after(pause.min(limits::PAUSE)));
+                pause
             }
-            Reason::Away => AWAY_PAUSE,
-            Reason::Short(pause) => pause,
+            Reason::Away(pause) | Reason::Short(pause) => pause,
         };
         self.note(NoteCertificateFailure {
             name: name.clone(),
@@ -271,22 +272,41 @@ impl CertificateKeeper {
         signed.map_err(|error| error.to_string().into())
     }
 
-    async fn ask(&self, acme: &Acme, name: &str) -> Result<Read, IssueFailure> {
-        let account = acme.account.as_ref();
-        let account =
-            account.ok_or_else(|| "the cluster has no account at the authority".to_owned())?;
+    /// A client for the authority, and the credentials of the cluster's account there.
+    pub(super) fn access(&self, acme: &Acme) -> Result<(Http, Secret), String> {
+        let account = acme
+            .account
+            .as_ref()
+            .ok_or("the cluster has no account at the authority")?;
         let opened = self.one_offs.sealer.open(ACCOUNT, &account.credentials.0);
         let credentials = Secret::new(opened.map_err(|error| error.to_string())?);
+        Ok((
+            Http::new(acme.roots.as_deref()).map_err(|error| error_chain(&error))?,
+            credentials,
+        ))
+    }
+
+    async fn ask(&self, acme: &Acme, name: &str) -> Result<Read, IssueFailure> {
+        let (http, credentials) = self.access(acme)?;
+        let present = self
+            .one_offs
+            .replica
+            .read(|state| Some(state.certificates().signed_for(name)?.chain.clone()));
         let dns = name
             .starts_with("*.")
             .then(|| DnsEditor::of(name, &self.one_offs));
         let dns = dns.transpose()?;
-        let signed = acme::obtain(acme, &credentials, name, dns.as_ref()).await;
+        let signed = async {
+            let account = acme::open_account(&http, &credentials).await?;
+            acme::obtain(&account, name, present.as_deref(), dns.as_ref()).await
+        };
+        let signed = signed.await;
+        let pause = |usual| http.retry_after().map_or(usual, limits::within_bounds);
         signed.map_err(|error| IssueFailure {
             why: error_chain(&error),
             reason: match &error {
-                error if error.is_limit() => Reason::Limit,
-                error if error.is_away() => Reason::Away,
+                error if error.is_limit() => Reason::Limit(pause(limits::PAUSE)),
+                error if error.is_away() => Reason::Away(pause(AWAY_PAUSE)),
                 _ => Reason::Refusal,
             },
         })

@@ -2,19 +2,27 @@
 //! has set.
 
 use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use common::time::{Span, Timestamp};
+use http::header::RETRY_AFTER;
 use http::{Request, Response};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
+use pacemaker_client::tls::wall_clock;
 use reqwest::{Body, Certificate, Client};
 
 /// The longest wait for one answer.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A client for one authority.
-#[derive(Debug)]
-pub(super) struct Http(Client);
+#[derive(Clone, Debug)]
+pub(super) struct Http {
+    client: Client,
+    /// The `Retry-After` of the last response, if that was a refusal.
+    retry_after: Arc<Mutex<Option<Span>>>,
+}
 
 impl Http {
     /// Trusts the roots of the system, or these alone (PEM).
@@ -27,7 +35,18 @@ impl Http {
                 builder.tls_certs_only(roots)
             }
         };
-        builder.build().map(Self)
+        Ok(Self {
+            client: builder.build()?,
+            retry_after: Arc::default(),
+        })
+    }
+
+    /// The pause that the authority asked for with its last response.
+    pub(super) fn retry_after(&self) -> Option<Span> {
+        *self
+            .retry_after
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -37,12 +56,46 @@ impl HttpClient for Http {
     fn request(&self, request: Request<BodyWrapper<Bytes>>) -> AcmeResponse {
         let request = request.map(Body::wrap);
         let request = reqwest::Request::try_from(request);
-        let client = self.0.clone();
+        let Self {
+            client,
+            retry_after,
+        } = self.clone();
         Box::pin(async move {
             let failed = |error: reqwest::Error| Error::Other(Box::new(error));
             let answer = client.execute(request.map_err(failed)?).await;
             let answer: Response<Body> = answer.map_err(failed)?.into();
+            let header = answer
+                .headers()
+                .get(RETRY_AFTER)
+                .filter(|_| !answer.status().is_success());
+            *retry_after.lock().unwrap_or_else(PoisonError::into_inner) =
+                header.and_then(|header| pause(header.to_str().ok()?, wall_clock()));
             Ok(answer.into())
         })
+    }
+}
+
+/// Reads a `Retry-After`: seconds, or a date.
+fn pause(text: &str, now: Timestamp) -> Option<Span> {
+    if let Ok(seconds) = text.trim().parse::<u32>() {
+        return Some(Span::seconds(seconds.into()));
+    }
+    let date = jiff::fmt::rfc2822::parse(text.trim()).ok()?;
+    Some(Timestamp(date.timestamp().as_millisecond().try_into().ok()?).since(now))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date() {
+        let pauses = ["120", "Thu, 01 Jan 1970 00:03:00 GMT", "soon"]
+            .map(|text| pause(text, Timestamp(60_000)));
+
+        assert_eq!(
+            pauses,
+            [Some(Span::seconds(120)), Some(Span::seconds(120)), None]
+        );
     }
 }

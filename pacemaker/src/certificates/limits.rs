@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use common::time::{Span, Timestamp};
 
-/// The pause after a rate limit.
+/// The pause after a rate limit, unless the authority names one.
 pub(super) const PAUSE: Span = Span::seconds(3 * 3600);
 /// How many domains are refused in a row before the limit is considered that of the account.
 const DOMAINS: usize = 3;
@@ -28,8 +28,8 @@ impl Limits {
         is_quiet.then_some(until)
     }
 
-    /// Records that the authority reported a rate limit for a hostname.
-    pub(super) fn refuse(&mut self, authority: &str, name: &str, now: Timestamp) {
+    /// Records that the authority reported a rate limit for a hostname, which lasts `until` then.
+    pub(super) fn refuse(&mut self, authority: &str, name: &str, until: Timestamp) {
         if self.authority != authority {
             *self = Self {
                 authority: authority.to_owned(),
@@ -39,7 +39,7 @@ impl Limits {
         self.domains.insert(domain(name).to_owned());
         if self.domains.len() >= DOMAINS {
             self.domains.clear();
-            self.quiet_until = now.after(PAUSE);
+            self.quiet_until = until;
         }
     }
 
@@ -47,6 +47,11 @@ impl Limits {
     pub(super) fn clear(&mut self) {
         self.domains.clear();
     }
+}
+
+/// A pause that an authority asked for, from a minute to a day. Asking once a day does not count against its limits.
+pub(super) fn within_bounds(pause: Span) -> Span {
+    pause.clamp(Span::seconds(60), Span::seconds(24 * 3600))
 }
 
 /// The last two labels of a hostname. All hostnames below `co.uk` are treated as one domain, so they do not count as
@@ -64,15 +69,15 @@ mod tests {
     fn limit_of_one_domain_stops_no_other() {
         let (mut limits, now) = (Limits::default(), Timestamp(1_000_000));
         for name in ["example.com", "a.example.com", "b.c.example.com", "a.test"] {
-            limits.refuse("one", name, now);
+            limits.refuse("one", name, now.after(PAUSE));
         }
         assert_eq!(limits.quiet_until("one", now), None);
         limits.clear();
-        limits.refuse("one", "b.test", now);
-        limits.refuse("one", "example.org", now);
+        limits.refuse("one", "b.test", now.after(PAUSE));
+        limits.refuse("one", "example.org", now.after(PAUSE));
         assert_eq!(limits.quiet_until("one", now), None, "not in a row");
 
-        limits.refuse("one", "example.net", now);
+        limits.refuse("one", "example.net", now.after(PAUSE));
 
         let until = now.after(PAUSE);
         assert_eq!(limits.quiet_until("one", now), Some(until));

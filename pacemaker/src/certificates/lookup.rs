@@ -13,6 +13,9 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// The longest answer of a router: two words.
 const ANSWER_MAX_BYTES: usize = 1_000;
 
+/// The most redirects that Let's Encrypt follows.
+const REDIRECTS_MAX: usize = 10;
+
 /// Where a hostname leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Resolution {
@@ -61,7 +64,16 @@ async fn ask(host: &str, port: u16, cluster: &str) -> io::Result<Resolution> {
     // Like a client from outside, this uses no proxy of ours. A router answers the request itself.
     let client = reqwest::Client::builder()
         .no_proxy()
-        .redirect(Policy::none())
+        .redirect(Policy::custom(|attempt| {
+            // Any user can add a domain, so a redirect must not lead to other paths of internal servers.
+            if attempt.url().path() == CHECK_PATH && attempt.previous().len() <= REDIRECTS_MAX {
+                attempt.follow()
+            } else {
+                attempt.stop()
+            }
+        }))
+        // Like an authority: the name may have no valid certificate yet. Nothing secret is sent.
+        .tls_danger_accept_invalid_certs(true)
         .timeout(PATIENCE)
         .build()
         .map_err(io::Error::other)?;

@@ -27,6 +27,7 @@ pub(crate) fn known(sealer: &Sealer, read: Read, signer: Option<String>) -> Know
             None => Origin::Administrator,
         },
         signer,
+        is_due_early: false,
     }
 }
 

@@ -199,4 +199,14 @@ async fn challenges_are_answered_for_hostnames_of_the_cluster() {
         assert_eq!(answer.status, 404, "{other}");
         assert_eq!(application.requests(), number + 2, "{other}");
     }
+    world.certify(&[&certificate(&["one.test"])]).await;
+    let changed = world
+        .pacemaker
+        .change_certificates(|all| all.thumbprint = Some("thumb".to_owned()));
+    world.certified(changed).await;
+    let mut secure = TlsClient::new().connect(world.https(), "one.test").await;
+    secure
+        .send(format!("GET {PATH}a HTTP/1.1\r\nhost: one.test\r\n\r\n"))
+        .await;
+    assert_eq!(secure.read_answer().await.unwrap().body, b"a.thumb");
 }

@@ -32,8 +32,9 @@ openssl x509 -req -in request -CA ca.pem -CAkey ca.key -CAcreateserial -days 2 -
 pub(super) struct Authority {
     directory: TempDir,
     ports: PortRange,
-    router: u16,
-    _processes: [Child; 2],
+    /// The ports at which the cluster asks for certificates, and at which the authority looks for hostnames.
+    public: [u16; 2],
+    processes: Vec<Child>,
 }
 
 impl Authority {
@@ -59,6 +60,53 @@ impl Authority {
         life_seconds: u64,
         name_server: Option<u16>,
     ) -> Result<Self> {
+        Self::launch(
+            cluster,
+            (PortRange::take()?, cluster.router()?.port()),
+            life_seconds,
+            name_server,
+        )
+        .await
+    }
+
+    /// One with the proxies of `front.py` before itself and before the router.
+    pub(super) async fn start_with_proxies(cluster: &DevProcess) -> Result<Self> {
+        let ports = PortRange::take()?;
+        let [acme, .., last] = first(&ports);
+        let public = [last + 1, last + 2];
+        let mut authority = Self::launch(cluster, (ports, public[1]), 90 * 24 * 3600, None).await?;
+        let place = authority.directory.path();
+        fs::write(place.join("front.py"), include_str!("front.py"))?;
+        let arguments =
+            [acme, public[0], cluster.router()?.port(), public[1]].map(|port| port.to_string());
+        authority.processes.push(run(
+            place,
+            "python3",
+            &[&["front.py"][..], &arguments.each_ref().map(String::as_str)].concat(),
+        )?);
+        let listens = || async {
+            tokio::net::TcpStream::connect(("127.0.0.1", public[0]))
+                .await
+                .ok()
+        };
+        eventually("the proxies listen", listens).await?;
+        Ok(Self {
+            public,
+            ..authority
+        })
+    }
+
+    /// True if an order that passed the proxy named the certificate that it replaces.
+    pub(super) fn saw_replacement(&self) -> bool {
+        self.directory.path().join("replaces").exists()
+    }
+
+    async fn launch(
+        cluster: &DevProcess,
+        (ports, router): (PortRange, u16),
+        life_seconds: u64,
+        name_server: Option<u16>,
+    ) -> Result<Self> {
         let directory = tempfile::tempdir()?;
         let place = directory.path();
         let made = Command::new("sh")
@@ -67,9 +115,7 @@ impl Authority {
             .output()
             .await?;
         ensure!(made.status.success(), "{made:?}");
-        let ports = PortRange::take()?;
         let [acme, management, dns, records] = first(&ports);
-        let router = cluster.router()?.port();
         let config = json!({ "pebble": {
             "listenAddress": format!("127.0.0.1:{acme}"),
             "managementListenAddress": format!("127.0.0.1:{management}"),
@@ -94,7 +140,7 @@ impl Authority {
         let names = names.iter().flat_map(|(flag, value)| [*flag, value]);
         let server = format!("127.0.0.1:{}", name_server.unwrap_or(dns));
         let pebble = ["-config", "config.json", "-dnsserver", &server];
-        let processes = [
+        let processes = vec![
             run(place, "pebble-challtestsrv", &names.collect::<Vec<_>>())?,
             run(place, "pebble", &pebble)?,
         ];
@@ -109,17 +155,17 @@ impl Authority {
         Ok(Self {
             directory,
             ports,
-            router,
-            _processes: processes,
+            public: [acme, router],
+            processes,
         })
     }
 
     /// Has the cluster's certificates signed here.
     pub(super) async fn is_used_by(&self, cluster: &DevProcess) -> Result<()> {
-        let [acme, ..] = first(&self.ports);
+        let [acme, router] = self.public;
         let directory = format!("https://127.0.0.1:{acme}/dir");
         let roots = self.directory.path().join("ca.pem");
-        let (roots, port) = (roots.display().to_string(), self.router.to_string());
+        let (roots, port) = (roots.display().to_string(), router.to_string());
         let typed = ["cert", "authority", &directory, "--roots", &roots];
         let typed = [&typed[..], &["--port", &port]].concat();
         cluster.pm(&typed).await?.success()?;

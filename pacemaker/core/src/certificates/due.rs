@@ -264,7 +264,7 @@ impl Authority {
             Self::Own(_) => known.origin == Origin::Authority && now < known.from,
             Self::Acme(_) => false,
         };
-        is_ahead || now >= renewal(known)
+        is_ahead || known.is_due_early || now >= renewal(known)
     }
 }
 
@@ -303,6 +303,7 @@ mod tests {
             until: Timestamp(90 * DAY),
             origin: Origin::Authority,
             signer: None,
+            is_due_early: false,
         };
         let days: BTreeSet<u64> = (0..100)
             .map(|number| renewal(&known(&format!("app{number}.example.com"))).0 / DAY)

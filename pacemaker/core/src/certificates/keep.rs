@@ -32,6 +32,15 @@ pub struct RemoveCertificate {
     pub until: Option<Timestamp>,
 }
 
+/// Makes a certificate due for renewal, because its authority asks for that.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RenewEarly {
+    /// One of its hostnames.
+    pub name: String,
+    /// Its expiry, which distinguishes it from its successor.
+    pub until: Timestamp,
+}
+
 /// Records that a hostname could not get a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoteCertificateFailure {
@@ -131,6 +140,26 @@ impl LogCommand for RemoveCertificate {
             return Err(reject(RejectionCode::Invalid, why));
         }
         certificates.generation = index;
+        Ok(Outcome::Done)
+    }
+}
+
+impl LogCommand for RenewEarly {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::third("early renewals of certificates"))
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        None
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let known = change.state.certificates.known.values_mut();
+        for certificate in
+            known.filter(|one| one.until == self.until && one.names.contains(&self.name))
+        {
+            certificate.is_due_early |= certificate.origin == Origin::Authority;
+        }
         Ok(Outcome::Done)
     }
 }

@@ -119,6 +119,9 @@ pub struct KnownCertificate {
     /// The [name](Authority::name) of the authority that signed it. None for an administrator's certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signer: Option<String>,
+    /// True if its authority has asked for an early renewal.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_due_early: bool,
 }
 
 /// Who provided a certificate.
@@ -180,6 +183,15 @@ impl Certificates {
             Some(Authority::Own(own)) => Some(own),
             Some(Authority::Acme(_)) | None => self.former_own.as_ref(),
         }
+    }
+
+    /// The certificate that the present authority signed for exactly this name.
+    #[must_use]
+    pub fn signed_for(&self, name: &str) -> Option<&KnownCertificate> {
+        let signer = self.authority.as_ref()?.name();
+        self.known
+            .values()
+            .rfind(|one| one.signer.as_ref() == Some(&signer) && one.names.contains(name))
     }
 
     /// The certificates that routers need, each with the names that it serves.

@@ -1,4 +1,4 @@
-//! Responses of the router to plain HTTP requests for a hostname of the cluster: ACME HTTP-01 challenges, which prove
+//! Responses of the router to requests for a hostname of the cluster: ACME HTTP-01 challenges, which prove
 //! to the certificate authority that the cluster controls the hostname, and redirects to HTTPS.
 //!
 //! Challenges need no stored state: the response follows from the token and the cluster's ACME account.
@@ -24,10 +24,12 @@ pub(super) fn answer(
     record: &mut Record,
     prepared: &PreparedRequest,
 ) -> Option<Box<Response<ResponseBody>>> {
-    if client.scheme != Scheme::Http {
-        return None;
-    }
-    let answer = challenge(worker, prepared).or_else(|| redirect(worker, record, prepared));
+    // A proxy in front may have redirected the authority to HTTPS.
+    let answer = challenge(worker, prepared).or_else(|| {
+        (client.scheme == Scheme::Http)
+            .then(|| redirect(worker, record, prepared))
+            .flatten()
+    });
     answer.map(Box::new)
 }
 

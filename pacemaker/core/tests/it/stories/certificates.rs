@@ -53,6 +53,7 @@ fn sign(world: &mut World, name: &str, at: Timestamp, life: Span) {
         until: at.after(life),
         origin: Origin::Authority,
         signer: authority.map(Authority::name),
+        is_due_early: false,
     };
     world
         .apply(&Command::KeepCertificate(KeepCertificate {

@@ -43,6 +43,7 @@ fn certificate(name: &str, from: Timestamp, origin: Origin) -> Command {
             until: from.after(Span::seconds(90 * 24 * 3600)),
             origin,
             signer: (origin == Origin::Authority).then(|| authority().name()),
+            is_due_early: false,
         },
     })
 }
@@ -260,6 +261,7 @@ fn certificate_that_is_brought_is_shown_for_its_names_whenever_others_end() {
                 until: from.after(Span::seconds(90 * 24 * 3600)),
                 origin: Origin::Administrator,
                 signer: None,
+                is_due_early: false,
             },
         })
     };
