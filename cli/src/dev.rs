@@ -4,6 +4,7 @@
 //! lock the data directory ─► start the roles ─► log in ─► deploy ─► wait for a signal
 //! ```
 
+mod isolation;
 mod probe;
 mod trust;
 
@@ -197,6 +198,7 @@ async fn first_deployment(
     connection: &Connection,
     router: &str,
 ) -> Result<(), CommandError> {
+    isolation::warn_without_sandboxes(connection).await;
     let output = connection.output;
     let Some(directory) = &arguments.deploy else {
         return Ok(());

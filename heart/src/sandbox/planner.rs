@@ -90,6 +90,15 @@ pub fn sample(config: &Config, spawner: &Spawner) -> Result<Sandbox, String> {
     planner.sample().map_err(|error| error.to_string())?
 }
 
+/// The reason why there are no sandboxes for ordinary users of Ubuntu 24.04 and later.
+fn blocked_by_apparmor() -> Option<String> {
+    let setting =
+        fs::read_to_string("/proc/sys/kernel/apparmor_restrict_unprivileged_userns").ok()?;
+    (setting.trim() == "1" && !geteuid().is_root()).then(|| {
+        "AppArmor forbids user namespaces; the package of Paasmaker has a profile that allows them for /usr/bin/pm".to_owned()
+    })
+}
+
 /// A record that such sandboxes could be built since the machine was booted.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Proof {
@@ -162,7 +171,9 @@ impl Survey<'_> {
             }
         }
         planner.files = assignment::Files::Shared;
-        let reason = reasons.pop().unwrap_or_default();
+        let reason = blocked_by_apparmor()
+            .or_else(|| reasons.pop())
+            .unwrap_or_default();
         if planner.settings.isolation == config::Isolation::Require {
             return Err(reason);
         }
