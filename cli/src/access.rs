@@ -36,7 +36,7 @@ pub(crate) struct GlobalArguments {
     /// By default, `pm` trusts the one from the login, or else the authorities that this machine trusts.
     #[arg(long, alias = "authority", global = true, env = "PM_CA", value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
     pub(crate) ca: Option<PathBuf>,
-    /// The workspace that the applications are in.
+    /// The workspace that the applications are in. If you have only one, that is the default.
     #[arg(
         long,
         global = true,
@@ -45,6 +45,9 @@ pub(crate) struct GlobalArguments {
         default_value = "default"
     )]
     pub(crate) workspace: WorkspaceStub,
+    /// True if neither the flag nor the variable names the workspace.
+    #[arg(skip)]
+    pub(crate) is_workspace_open: bool,
 }
 
 /// The largest certificate file that is read; ours have one kilobyte.

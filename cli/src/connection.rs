@@ -16,6 +16,9 @@ use crate::progress::Progress;
 use crate::suggestion::typed_in;
 use crate::value::NodeArgument;
 
+/// The longest wait for the list of workspaces, which adds to the time that an unreachable cluster takes.
+const WORKSPACES_LIMIT: std::time::Duration = std::time::Duration::from_secs(2);
+
 /// Everything that a verb needs to talk to the cluster and to the user.
 #[derive(Debug)]
 pub(crate) struct Connection {
@@ -39,6 +42,20 @@ impl Connection {
             global.workspace.clone(),
             Output::new(global.format),
         )
+    }
+
+    /// Like [`open`](Self::open), but with the user's only workspace unless another one was named.
+    pub(crate) async fn to_workspace(global: &GlobalArguments) -> Result<Self, CommandError> {
+        let mut connection = Self::open(global)?;
+        // If this fails, so does the verb's own request, which explains it better.
+        if global.is_workspace_open
+            && let Ok(Ok(workspaces)) =
+                tokio::time::timeout(WORKSPACES_LIMIT, connection.client.workspaces()).await
+            && let [only] = workspaces.as_slice()
+        {
+            connection.workspace = only.stub.clone();
+        }
+        Ok(connection)
     }
 
     /// A connection to the agent of this machine, authenticated as its node.

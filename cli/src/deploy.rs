@@ -1,6 +1,8 @@
 //! `pm deploy`: fetches, checks, packs and uploads a project, then starts and follows its deployment.
 
+mod first_page;
 mod package;
+mod rebuild;
 mod requests;
 mod start;
 
@@ -8,11 +10,13 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueHint};
 use common::api::DeployRequest;
-use common::api::{NoQuery, runtimes};
+use common::api::applications::SuggestedService;
+use common::api::{ApplicationView, JobStarted, NoQuery, runtimes};
 use common::id::{ApplicationName, JobId, VersionNumber};
 use common::manifest::Notice;
 use common::origin::Origin;
-use common::project::without_keep;
+use common::project::{SERVICES_KEY, without_suggestions};
+use common::repository::ProjectFolder;
 use common::revision::Revision;
 use serde::Serialize;
 
@@ -37,6 +41,7 @@ pub(crate) use self::start::overtaken;
 
 /// Arguments of `pm deploy`.
 #[derive(Clone, Debug, Default, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct DeployArguments {
     /// The directory or archive to deploy, or the address of a repository; `-` reads an archive from standard input.
     #[arg(default_value = ".", value_parser = value::path(), value_hint = ValueHint::DirPath)]
@@ -44,6 +49,9 @@ pub(crate) struct DeployArguments {
     /// The manifest [default: manifest.yml in the directory].
     #[arg(long, value_name = "PATH", value_parser = value::path(), value_hint = ValueHint::FilePath)]
     pub(crate) manifest: Option<PathBuf>,
+    /// Deploy only this directory of the repository or archive.
+    #[arg(long, value_name = "PATH")]
+    pub(crate) dir: Option<String>,
     /// The application's name. A manifest with another name is refused.
     #[arg(long)]
     pub(crate) name: Option<ApplicationName>,
@@ -53,6 +61,12 @@ pub(crate) struct DeployArguments {
     /// The commit of the repository to deploy.
     #[arg(long)]
     pub(crate) commit: Option<String>,
+    /// Build without the cache of earlier builds.
+    #[arg(long)]
+    pub(crate) clean: bool,
+    /// Build the source of the current version again, with the current settings. Name the application or its directory.
+    #[arg(long, conflicts_with_all = ["branch", "commit", "dir"])]
+    pub(crate) rebuild: bool,
     /// Start the new version next to the current one, without making it current.
     #[arg(long)]
     pub(crate) no_promote: bool,
@@ -62,9 +76,48 @@ pub(crate) struct DeployArguments {
     /// The commit that must still be current when the deployment begins, because the new one follows it.
     #[arg(skip)]
     pub(crate) follows: Option<String>,
-    /// True if a commit that is already current needs no deployment.
+    /// The condition under which nothing is deployed.
     #[arg(skip)]
-    pub(crate) skips_current: bool,
+    pub(crate) skips: Skip,
+    /// The top of the repository whose folder is deployed. Its commit counts, because the manifest may be anywhere.
+    #[arg(skip)]
+    pub(crate) top: Option<PathBuf>,
+}
+
+/// A condition under which nothing is deployed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Skip {
+    #[default]
+    Nothing,
+    /// The current version has the same commit.
+    SameCommit,
+    /// The current version has the same files and manifest. Most commits do not change a folder of a repository.
+    SameFiles,
+}
+
+impl DeployArguments {
+    fn revision(&self) -> Option<Revision> {
+        revision::of(self.top.as_ref().unwrap_or(&self.directory))
+    }
+
+    /// The arguments for a pushed commit. Narrows its source to the application's folder.
+    pub(crate) fn of_folder(
+        application: &ApplicationName,
+        source: &mut Source,
+        folder: &ProjectFolder,
+    ) -> Result<Self, CommandError> {
+        Ok(Self {
+            name: Some(application.clone()),
+            top: Some(source.directory.clone()),
+            manifest: source.enter(folder)?,
+            skips: if folder.is_default() {
+                Skip::Nothing
+            } else {
+                Skip::SameFiles
+            },
+            ..Self::default()
+        })
+    }
 }
 
 /// The result of `pm deploy`.
@@ -92,16 +145,42 @@ pub(crate) async fn run(
     arguments: &DeployArguments,
     global: &GlobalArguments,
 ) -> Result<(), CommandError> {
+    if arguments.rebuild {
+        return rebuild::run(arguments, global).await;
+    }
     let (branch, commit) = (arguments.branch.as_deref(), arguments.commit.as_deref());
     // `open` refuses these flags for anything but a repository.
-    let source = if arguments.directory == Path::new(value::STANDARD_STREAM)
+    let mut source = if arguments.directory == Path::new(value::STANDARD_STREAM)
         && branch.or(commit).is_none()
     {
         Source::of_input(arguments.name.as_ref())?
     } else {
         Source::open(&arguments.directory, branch, commit)?
     };
-    run_source(&source, arguments, global).await
+    let is_fetched = source.directory != arguments.directory;
+    let top = source.directory.clone();
+    source.enter(&ProjectFolder {
+        directory: arguments.dir.clone(),
+        manifest: None,
+    })?;
+    // The manifest may be in the fetched repository or archive.
+    let manifest = arguments.manifest.as_ref().map(|path| {
+        let mut inside = [&source.directory, &top]
+            .into_iter()
+            .map(|base| base.join(path));
+        inside
+            .find(|file| is_fetched && file.is_file())
+            .unwrap_or_else(|| path.clone())
+    });
+    run_source(
+        &source,
+        &DeployArguments {
+            manifest,
+            ..arguments.clone()
+        },
+        global,
+    )
+    .await
 }
 
 /// Deploys a source that is on this machine now, and prints the result.
@@ -121,28 +200,22 @@ pub(crate) async fn deploy_source(
     global: &GlobalArguments,
 ) -> Result<DeployOutput, CommandError> {
     let named = &arguments.directory;
-    // The manifest may be in the fetched repository or archive.
-    let fetched = |path: &PathBuf| {
-        let inside = source.directory.join(path);
-        if source.directory != *named && inside.is_file() {
-            inside
-        } else {
-            path.clone()
-        }
-    };
+    let is_plain = arguments.manifest.is_none() && arguments.dir.is_none() && !arguments.clean;
     let arguments = &DeployArguments {
         directory: source.directory.clone(),
-        manifest: arguments.manifest.as_ref().map(fetched),
-        skips_current: source.is_repository && arguments.manifest.is_none(),
+        skips: match arguments.skips {
+            Skip::Nothing if source.is_repository && is_plain => Skip::SameCommit,
+            skips => skips,
+        },
         ..arguments.clone()
     };
     // Checks the manifest first: finding its faults does not take a cluster.
     let doing = deploying(&arguments.directory);
     source.check_links(&doing)?;
     let manifest = read_manifest(arguments, &doing)?;
-    let connection = Connection::open(global)?;
+    let connection = Connection::to_workspace(global).await?;
     let application = manifest.checked.spec.application.clone();
-    if arguments.skips_current
+    if arguments.skips == Skip::SameCommit
         && let Some(unchanged) = find_unchanged(&connection, arguments, &application).await?
     {
         return Ok(unchanged);
@@ -156,7 +229,7 @@ pub(crate) async fn deploy_source(
         crate::access::refresh(&connection.client, &connection.url).await;
     }
     match deployed {
-        // Another deployment of the same commit finished while this one waited for its turn.
+        // The folder has not changed, or the same commit was deployed while this one waited for its turn.
         Err(error) if error.code == code::UNCHANGED => {
             let unchanged = find_unchanged(&connection, arguments, &application).await?;
             unchanged.ok_or(error)
@@ -176,12 +249,18 @@ async fn find_unchanged(
         .applications(Some(&connection.workspace), Some(name.as_str()))
         .await
         .map_err(connection.failed(format!("find `{name}`")))?;
-    let revision = revision::of(&arguments.directory);
-    let Some(application) = known.into_iter().next().filter(|_| revision.is_some()) else {
+    let revision = arguments.revision();
+    let Some(application) = known
+        .into_iter()
+        .next()
+        .filter(|_| revision.is_some() || arguments.skips == Skip::SameFiles)
+    else {
         return Ok(None);
     };
     let mut versions = application.versions.into_iter();
-    let current = versions.find(|version| version.is_current && version.revision == revision);
+    let current = versions.find(|version| {
+        version.is_current && (arguments.skips == Skip::SameFiles || version.revision == revision)
+    });
     Ok(current.map(|version| DeployOutput {
         application: name.clone(),
         version: version.number,
@@ -190,7 +269,9 @@ async fn find_unchanged(
         urls: application.urls,
         notices: Vec::new(),
         package_notices: Vec::new(),
-        unchanged: version.revision,
+        unchanged: version
+            .revision
+            .filter(|_| arguments.skips == Skip::SameCommit),
     }))
 }
 
@@ -265,19 +346,9 @@ async fn deploy_checked(
     let origin = project.origin();
     let origin = origin.filter(|origin| !has_manifest || !matches!(origin, Origin::Path { .. }));
     let package = Package::of(connection, &arguments.directory, &manifest, &doing).await?;
-    let (text, suggested_keep) = if has_manifest {
-        (manifest.text, Vec::new())
-    } else {
-        (without_keep(&manifest.text), manifest.checked.spec.keep)
-    };
     let request = DeployRequest {
-        workspace: connection.workspace.clone(),
-        manifest: text,
-        suggested_keep,
-        source: package.reference.digest.clone(),
-        promote: !arguments.no_promote,
-        revision: revision::of(&arguments.directory),
         origin,
+        ..request(connection, arguments, &manifest, &package)
     };
     let start = Start {
         connection,
@@ -289,31 +360,109 @@ async fn deploy_checked(
     // It does not exist before its first deployment.
     let before = connection.application(&application).await.ok();
     let started = start.ask(&request).await?;
+    let deployed = see_through(
+        connection,
+        arguments,
+        (&application, &started, before.as_ref()),
+        &doing,
+    )
+    .await;
+    let is_first_guess = !has_manifest && before.is_none_or(|before| before.current.is_none());
+    let has_procfile = arguments.directory.join("Procfile").exists();
+    let deployed = deployed.map_err(|error| {
+        if is_first_guess && !has_procfile {
+            first_page::suggest_procfile(error)
+        } else {
+            error
+        }
+    })?;
+    if is_first_guess {
+        first_page::warn_of_errors(connection, &deployed).await;
+    }
+    Ok(DeployOutput {
+        notices: manifest.checked.notices,
+        package_notices: package.notices,
+        ..deployed
+    })
+}
+
+/// The request for a package. The kept paths and services of a concluded manifest are only suggestions.
+fn request(
+    connection: &Connection,
+    arguments: &DeployArguments,
+    manifest: &Manifest,
+    package: &Package,
+) -> DeployRequest {
+    let has_manifest = manifest.reasons.is_empty();
+    let services = manifest
+        .checked
+        .spec
+        .services
+        .iter()
+        .filter(|service| !has_manifest && !service.is_directory());
+    let suggested_services = services.map(SuggestedService::from).collect();
+    let (text, suggested_keep) = if has_manifest {
+        (manifest.text.clone(), Vec::new())
+    } else {
+        (
+            without_suggestions(&manifest.text),
+            manifest.checked.spec.keep.clone(),
+        )
+    };
+    DeployRequest {
+        workspace: connection.workspace.clone(),
+        manifest: text,
+        suggested_keep,
+        suggested_services,
+        clean: arguments.clean,
+        unless_unchanged: arguments.skips == Skip::SameFiles,
+        source: package.reference.digest.clone(),
+        promote: !arguments.no_promote,
+        revision: arguments.revision(),
+        origin: None,
+    }
+}
+
+/// Follows a deployment that has started, unless it is detached.
+async fn see_through(
+    connection: &Connection,
+    arguments: &DeployArguments,
+    (application, started, before): (&ApplicationName, &JobStarted, Option<&ApplicationView>),
+    doing: &str,
+) -> Result<DeployOutput, CommandError> {
+    for notice in started
+        .notices
+        .iter()
+        .filter(|notice| notice.path == SERVICES_KEY)
+    {
+        connection
+            .progress
+            .line(&format!("notice: {}", notice.message));
+    }
     tell_suggestions(connection, &started.notices);
     connection.progress.line(&format!(
         "deploying version {} of `{application}` (job {})",
         started.version, started.job
     ));
-
     let mut deployed = DeployOutput {
-        application,
+        application: application.clone(),
         version: started.version,
         job: Some(started.job),
         is_finished: !arguments.detach,
         urls: Vec::new(),
-        notices: manifest.checked.notices,
-        package_notices: package.notices,
+        notices: Vec::new(),
+        package_notices: Vec::new(),
         unchanged: None,
     };
     if !arguments.detach {
-        let followed = follow(connection, started.job, &doing).await;
+        let followed = follow(connection, started.job, doing).await;
         let view = followed.map_err(package::blame_older_release)?;
         deployed.urls = view.urls;
         if !arguments.no_promote {
-            requests::tell_requests(connection, &view.job, before.as_ref()).await;
-            tell_changes(connection, &deployed.application).await;
-            tell_unanswered(connection, &deployed.application).await;
-            tell_unkept(connection, &deployed.application, before.as_ref()).await;
+            requests::tell_requests(connection, &view.job, before).await;
+            tell_changes(connection, application).await;
+            tell_unanswered(connection, application).await;
+            tell_unkept(connection, application, before).await;
         }
     }
     Ok(deployed)
@@ -344,8 +493,11 @@ fn human(deployed: &DeployOutput) -> String {
     } = deployed;
     if let Some(revision) = &deployed.unchanged {
         return format!(
-            "Nothing has changed: version {version} already is commit {revision}. `pm restart` replaces its processes."
+            "Nothing has changed: version {version} already is commit {revision}. `pm restart` replaces its processes, and `pm deploy --rebuild {application}` builds it again."
         );
+    }
+    if job.is_none() {
+        return format!("Nothing has changed: version {version} has the same files.");
     }
     if let Some(job) = job.filter(|_| !deployed.is_finished) {
         return format!(

@@ -191,6 +191,17 @@ async fn change(
     for warning in overrides_in_words(&changed.overrides, &place) {
         connection.progress.line(&warning);
     }
+    if !changed.read_by_build.is_empty() {
+        let names: Vec<&str> = changed
+            .read_by_build
+            .iter()
+            .map(VariableName::as_str)
+            .collect();
+        connection.progress.line(&format!(
+            "notice: the build probably read {}, and its result has not changed: run `pm deploy --rebuild {place}`",
+            names.join(", ")
+        ));
+    }
     if let Some(started) = &changed.job {
         return finish(connection, started, &doing, target.detach).await;
     }

@@ -18,6 +18,7 @@ use clap::Subcommand;
 use common::id::ApplicationName;
 
 use crate::access::GlobalArguments;
+use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::source;
 
@@ -36,6 +37,9 @@ pub(crate) enum GitVerb {
     Fetch {
         /// The application.
         application: ApplicationName,
+        /// The task names a folder. Older releases refuse this flag instead of deploying the whole repository.
+        #[arg(long)]
+        folder: bool,
     },
     /// Deploy what is pushed; started by git.
     #[command(hide = true)]
@@ -47,10 +51,23 @@ const BRANCHES: [&str; 2] = ["main", "master"];
 
 pub(crate) async fn run(verb: &GitVerb, global: &GlobalArguments) -> Result<(), CommandError> {
     match verb {
-        GitVerb::Remote(arguments) => remote::run(arguments, global),
+        GitVerb::Remote(arguments) => {
+            // A remote can be added before the first login.
+            let own = Connection::to_workspace(global)
+                .await
+                .map(|connection| connection.workspace);
+            let workspace = own.unwrap_or_else(|_| global.workspace.clone());
+            remote::run(
+                arguments,
+                &GlobalArguments {
+                    workspace,
+                    ..global.clone()
+                },
+            )
+        }
         GitVerb::Serve(arguments) => receiver::serve(arguments, global).await,
         GitVerb::Answer(arguments) => receiver::answer(arguments, global).await,
-        GitVerb::Fetch { application } => fetch::run(application, global).await,
+        GitVerb::Fetch { application, .. } => fetch::run(application, global).await,
         GitVerb::Receive(arguments) => hook::run(arguments, global).await,
     }
 }

@@ -1,17 +1,20 @@
 //! `pm init`: writes a manifest for a project that has none.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueHint};
 use common::manifest;
+use common::project::SERVICES_KEY;
 use package::PMIGNORE;
 
 use crate::error::{CommandError, code};
 use crate::manifest::MANIFEST_FILE;
 use crate::output::Output;
 use crate::project::recognise;
+use crate::revision;
 use crate::value;
 
 /// Arguments of `pm init`.
@@ -27,7 +30,7 @@ pub(crate) fn run(arguments: &InitArguments, output: Output) -> Result<(), Comma
     let directory = &arguments.directory;
     let path = directory.join(MANIFEST_FILE);
     let doing = format!("write {}", path.display());
-    let taken = recognise(directory, None, &[])
+    let mut taken = recognise(directory, None, &[])
         .map_err(|error| CommandError::new(code::FILE, &doing, error.to_string()))?;
     manifest::parse(&taken.manifest).map_err(|faults| {
         CommandError::faults(
@@ -38,6 +41,14 @@ pub(crate) fn run(arguments: &InitArguments, output: Output) -> Result<(), Comma
             faults,
         )
     })?;
+    if taken
+        .manifest
+        .lines()
+        .any(|line| line.starts_with(SERVICES_KEY))
+    {
+        let warning = "if the application is running with a database already, delete `services`, or use the names in `pm service list`: a new name is a new, empty database";
+        taken.notices.insert(0, warning.to_owned());
+    }
     let written =
         File::create_new(&path).and_then(|mut file| file.write_all(taken.manifest.as_bytes()));
     written.map_err(|error| match error.kind() {
@@ -76,5 +87,44 @@ fn keep_ignored(directory: &Path) -> io::Result<bool> {
     if ours.exists() || !gits.exists() {
         return Ok(false);
     }
-    fs::copy(gits, ours).map(|_| true)
+    let mut text = fs::read(gits)?;
+    // Lines cannot be added to a file in UTF-16.
+    if !text.contains(&0) {
+        text.extend(exceptions(directory).bytes());
+    }
+    fs::write(ours, text).map(|()| true)
+}
+
+/// The lines for files that are deployed without a manifest, although .gitignore lists them.
+fn exceptions(directory: &Path) -> String {
+    let tracked =
+        revision::listed_files(directory, &["--cached", "--ignored", "--exclude-standard"]);
+    let parents: BTreeSet<&Path> = tracked
+        .iter()
+        .flat_map(|path| path.ancestors().skip(1))
+        .collect();
+    let pattern = |path: &Path| {
+        ['\\', '*', '?', '[']
+            .iter()
+            .fold(path.display().to_string(), |text, special| {
+                text.replace(*special, &format!("\\{special}"))
+            })
+    };
+    let is_ignored = |parent: &&Path| {
+        let question = [
+            "check-ignore",
+            "--no-index",
+            "--",
+            &parent.to_string_lossy(),
+        ];
+        parent.file_name().is_some() && revision::git(directory, &question).is_some()
+    };
+    // No line can include a file of an ignored directory.
+    let parents = parents
+        .into_iter()
+        .filter(is_ignored)
+        .map(|parent| format!("!/{0}/\n/{0}/*\n", pattern(parent)));
+    let files = tracked.iter().map(|path| format!("!/{}\n", pattern(path)));
+    let lines: String = parents.chain(files).collect();
+    format!("\n# Access rules, and files that git tracks all the same.\n!*/**/.htaccess\n{lines}")
 }

@@ -168,6 +168,9 @@ pub(crate) fn notice_line(path: &Path, notice: &Notice) -> String {
         path: inside,
         message,
     } = notice;
+    if inside.is_empty() && path.is_dir() {
+        return format!("notice: {message}");
+    }
     let path = path.display();
     if inside.is_empty() {
         return format!("notice: {path}: {message}");

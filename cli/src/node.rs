@@ -7,6 +7,7 @@ use clap::Subcommand;
 use common::api::nodes::{LIST, UNDRAIN};
 use common::api::{NoQuery, NodeEntry, NodeView};
 use common::assignment::{Files, Isolation};
+use common::fetched_language::FETCHED;
 use common::id::NodeId;
 use common::node::Node;
 
@@ -184,6 +185,31 @@ fn isolation_in_words(isolation: &Isolation) -> String {
     format!("{files}{users}{limits}")
 }
 
+/// The node's part in builds, unless that is the usual one, and its installed runtimes.
+fn abilities(description: &common::node::NodeDescription) -> Vec<(&'static str, String)> {
+    let mut lines = Vec::new();
+    let builds = description.builds;
+    if !builds.is_default() {
+        let reserved = if builds.is_reserved {
+            ", and no instances"
+        } else {
+            ""
+        };
+        lines.push(("builds", format!("{} at once{reserved}", builds.at_once)));
+    }
+    for (plugin, versions) in &description.runtimes {
+        let installed: Vec<&str> = versions
+            .iter()
+            .map(String::as_str)
+            .filter(|version| *version != FETCHED)
+            .collect();
+        if !installed.is_empty() {
+            lines.push(("runtime", format!("{plugin} {}", installed.join(" "))));
+        }
+    }
+    lines
+}
+
 fn detail(view: &NodeView) -> String {
     let node = &view.node;
     let description = &node.description;
@@ -244,8 +270,8 @@ fn detail(view: &NodeView) -> String {
             format!("{service} of {application} in {}", data.workspace),
         );
     }
-    for (plugin, versions) in &description.runtimes {
-        line("runtime", format!("{plugin} {}", versions.join(" ")));
+    for (name, value) in abilities(description) {
+        line(name, value);
     }
     text
 }

@@ -1,7 +1,7 @@
 //! Recognizes projects without a manifest.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::fs::{self, File};
 use std::io::Read as _;
 use std::path::Path;
@@ -16,7 +16,7 @@ mod tests;
 /// The depth to which directories are searched; nothing relevant is deeper.
 const DEPTH: usize = 8;
 /// The most paths that are read. If there are more, they are of installed packages.
-const PATHS_MAX: usize = 10_000;
+const PATHS_MAX: usize = 20_000;
 /// The most that is read of a file.
 const TEXT_MAX_BYTES: u64 = 1024 * 1024;
 /// Directories with installed or built files, which are skipped.
@@ -28,8 +28,7 @@ pub(crate) fn recognise(
     name: Option<&ApplicationName>,
     runtimes: &[RuntimeView],
 ) -> Result<DetectedProject, Unknown> {
-    let mut paths = BTreeSet::new();
-    list(directory, "", DEPTH, &mut paths);
+    let paths = list(directory);
     let unreadable = RefCell::new(BTreeSet::new());
     let read = |path: &str| {
         let mut bytes = Vec::new();
@@ -58,20 +57,30 @@ pub(crate) fn recognise(
     Ok(taken)
 }
 
-/// Lists the files below a directory. Skips what cannot be read: packing reports it.
-fn list(directory: &Path, above: &str, depth: usize, paths: &mut BTreeSet<String>) {
-    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-        let name = entry.file_name().to_string_lossy().into_owned();
-        let path = format!("{above}{name}");
-        let is_directory = entry.path().is_dir();
-        let is_passed_over = PASSED_OVER.contains(&name.as_str()) || name.starts_with('.');
-        if paths.len() >= PATHS_MAX {
-            return;
-        }
-        if !is_directory {
-            paths.insert(path);
-        } else if depth > 1 && !is_passed_over {
-            list(&entry.path(), &format!("{path}/"), depth - 1, paths);
+/// Lists the files below a directory, level by level, so that the limit only costs deep ones. Skips what cannot be
+/// read: packing reports it.
+fn list(top: &Path) -> BTreeSet<String> {
+    let mut paths = BTreeSet::new();
+    let mut directories = VecDeque::from([(String::new(), 1)]);
+    let mut entries_left = PATHS_MAX;
+    while let Some((above, depth)) = directories.pop_front() {
+        for entry in fs::read_dir(top.join(&above))
+            .into_iter()
+            .flatten()
+            .flatten()
+            .take(entries_left)
+        {
+            entries_left -= 1;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if !entry.path().is_dir() {
+                paths.insert(format!("{above}{name}"));
+            } else if depth < DEPTH
+                && !PASSED_OVER.contains(&name.as_str())
+                && !name.starts_with('.')
+            {
+                directories.push_back((format!("{above}{name}/"), depth + 1));
+            }
         }
     }
+    paths
 }

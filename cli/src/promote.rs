@@ -29,7 +29,7 @@ pub(crate) async fn run(
     arguments: &PromoteArguments,
     global: &GlobalArguments,
 ) -> Result<(), CommandError> {
-    let connection = &Connection::open(global)?;
+    let connection = &Connection::to_workspace(global).await?;
     // If a job is in progress in the other workspace, this waits for it.
     let target = Connection::open(&GlobalArguments {
         workspace: arguments.to.clone(),

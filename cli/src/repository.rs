@@ -95,6 +95,12 @@ fn in_words(view: &RepositoryView) -> String {
         if view.has_previews { "yes" } else { "no" },
         view.hook
     );
+    for (name, path) in [
+        ("directory", &view.folder.directory),
+        ("manifest", &view.folder.manifest),
+    ] {
+        text.extend(path.iter().map(|path| format!("{name:<15}{path}\n")));
+    }
     for waiting in &view.waiting {
         text += &format!("under way      {waiting}\n");
     }

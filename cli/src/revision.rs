@@ -1,6 +1,7 @@
 //! Finds out which commit a directory is at, with git or Mercurial.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use common::revision::{Revision, TEXT_MAX_CHARACTERS};
@@ -62,6 +63,16 @@ fn revision(log: &str, is_changed: bool) -> Option<Revision> {
         subject: next().unwrap_or_default(),
         is_changed,
     })
+}
+
+/// The result of `git ls-files`, without `.env` files, whose secrets an ignore file is meant to hold back. Empty without
+/// a repository.
+pub(crate) fn listed_files(directory: &Path, options: &[&str]) -> BTreeSet<PathBuf> {
+    let listed = git(directory, &[&["ls-files", "-z"], options].concat()).unwrap_or_default();
+    let paths = listed
+        .split_terminator('\0')
+        .filter(|path| !path.starts_with(".env") && !path.contains("/.env"));
+    paths.map(PathBuf::from).collect()
 }
 
 /// Runs git in a directory, and returns its output.

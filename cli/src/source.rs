@@ -1,6 +1,7 @@
 //! The source of a deployment: a directory, an archive, or a repository, which is fetched first.
 
 mod credentials;
+mod folder;
 mod input;
 
 use std::fs::{self, OpenOptions};
@@ -12,6 +13,7 @@ use crate::error::{CommandError, code};
 use crate::temporary::TemporaryDirectory;
 
 pub(crate) use credentials::{Credentials, public_part};
+pub(crate) use folder::FolderArguments;
 
 /// The directory with the source. Fetched files are deleted when this is dropped.
 #[derive(Debug)]
@@ -99,12 +101,12 @@ impl Source {
 
     /// Refuses links to files outside. Fetched files may be from strangers, and error messages quote manifests.
     pub(crate) fn check_links(&self, doing: &str) -> Result<(), CommandError> {
-        if self.fetched.is_none() {
+        let Some(fetched) = &self.fetched else {
             return Ok(());
-        }
+        };
         let failed = |error: io::Error| CommandError::file(doing, &error);
-        let whole = self.directory.canonicalize().map_err(failed)?;
-        for entry in fs::read_dir(&whole).map_err(failed)? {
+        let whole = fetched.path().canonicalize().map_err(failed)?;
+        for entry in fs::read_dir(&self.directory).map_err(failed)? {
             let path = entry.map_err(failed)?.path();
             if path.is_symlink()
                 && path.is_file()

@@ -7,6 +7,7 @@ mod variable;
 
 use std::ffi::OsString;
 
+use clap::parser::ValueSource;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::access::GlobalArguments;
@@ -71,7 +72,16 @@ impl Arguments {
         let mut command = variable::without_empty(Self::command());
         command
             .try_get_matches_from_mut(words)
-            .and_then(|matches| Self::from_arg_matches(&matches))
+            .and_then(|matches| {
+                let mut arguments = Self::from_arg_matches(&matches)?;
+                let is_about_machines = matches!(
+                    arguments.verb,
+                    Verb::Cluster(_) | Verb::Node(_) | Verb::Logout
+                );
+                arguments.global.is_workspace_open = !is_about_machines
+                    && matches.value_source("workspace") == Some(ValueSource::DefaultValue);
+                Ok(arguments)
+            })
             .map_err(|error| variable::name_source(error, &command, words).format(&mut command))
     }
 }
@@ -275,7 +285,7 @@ pub(crate) fn connected<T>(
     verb: impl AsyncFnOnce(&Connection, &T) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     wait(async {
-        let connection = Connection::open(global)?;
+        let connection = Connection::to_workspace(global).await?;
         let done = verb(&connection, arguments).await;
         if done.as_ref().err().is_none_or(|error| error.is_told) {
             access::refresh(&connection.client, &connection.url).await;

@@ -50,13 +50,16 @@ pub struct VersionSpec {
 }
 
 /// The commands that build a package from the source, run on a builder node.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PrepareSpec {
     /// The runtime whose environment the commands use.
     #[serde(default)]
     pub runtime: Option<RuntimeSpec>,
     /// The scripts to run, in order, in the unpacked source; at least one.
     pub scripts: Vec<ShellScript>,
+    /// True if the build begins with an empty cache.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_clean: bool,
     /// The variables for the commands: the application's `env`.
     #[serde(default)]
     pub env: BTreeMap<String, String>,

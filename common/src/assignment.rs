@@ -276,6 +276,9 @@ pub struct AssignedBuild {
     pub home: Option<String>,
     /// How long all scripts together may take.
     pub timeout: Span,
+    /// True if the build begins with an empty cache.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_clean: bool,
     /// True for release commands. They run once in a finished package, and do not create one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_release: bool,

@@ -188,3 +188,20 @@ pub struct Job {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
 }
+
+/// The sentence about a build that waits until one of these `jobs` has been built on `node`.
+#[must_use]
+pub fn waiting_for_builds(node: &str, jobs: &[JobId]) -> String {
+    let ids: Vec<String> = jobs.iter().map(ToString::to_string).collect();
+    match ids.split_last() {
+        Some((last, others @ [_, ..])) => {
+            format!(
+                "waiting for {} other builds on {node}: jobs {} and {last}",
+                ids.len(),
+                others.join(", ")
+            )
+        }
+        Some((only, [])) => format!("waiting for another build on {node}: job {only}"),
+        None => format!("waiting for other builds on {node}"),
+    }
+}

@@ -18,6 +18,9 @@ use crate::id::{InstanceId, PluginName, ServiceName};
 use crate::manifest::service::FILESYSTEM;
 use crate::secret::Hidden;
 
+/// The usual extensions of SQLite databases.
+pub const SQLITE_EXTENSIONS: [&str; 3] = [".sqlite3", ".sqlite", ".db"];
+
 /// The name of the directory service that stores kept paths.
 pub const SERVICE: &str = "kept";
 

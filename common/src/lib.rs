@@ -16,10 +16,12 @@
 pub mod api;
 pub mod application;
 pub mod assignment;
+mod build_variables;
 pub mod certificate;
 pub mod credentials;
 pub mod cron;
 pub mod digest;
+pub mod fetched_language;
 pub mod forge;
 pub mod frames;
 pub mod id;

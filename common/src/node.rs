@@ -61,6 +61,36 @@ pub struct NodeDescription {
     /// The runtime plugins, with the versions that the node has of each; empty for a node without a heart.
     #[serde(default)]
     pub runtimes: BTreeMap<PluginName, Vec<String>>,
+    /// Its part in builds.
+    #[serde(default, skip_serializing_if = "BuildCapacity::is_default")]
+    pub builds: BuildCapacity,
+}
+
+/// The part that a node has in builds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BuildCapacity {
+    /// The number of builds that it runs at once; 0 excludes it from builds.
+    pub at_once: u16,
+    /// True if it is preferred for builds, and gets no instances.
+    pub is_reserved: bool,
+}
+
+impl BuildCapacity {
+    /// True unless the node's settings change it.
+    #[must_use]
+    pub fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// Two at once: compilers use all cores, and instances need some.
+impl Default for BuildCapacity {
+    fn default() -> Self {
+        Self {
+            at_once: 2,
+            is_reserved: false,
+        }
+    }
 }
 
 /// A node in the cluster's state.

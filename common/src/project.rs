@@ -12,6 +12,7 @@
 mod app_json;
 mod compose;
 mod crontab;
+mod database;
 mod deno;
 mod docker;
 mod dotcloud;
@@ -43,7 +44,8 @@ use toml::de::{DeTable, DeValue};
 
 use crate::api::runtimes::RuntimeView;
 
-pub use write::without_keep;
+pub use database::{SERVICE_VARIABLES_MAX_BYTES, SERVICES_MAX};
+pub use write::{SERVICES_KEY, without_suggestions};
 
 /// Files that indicate a language which can only be built with a manifest.
 const UNBUILT: [(&str, &str); 2] = [("build.sbt", "Scala"), ("project.clj", "Clojure")];
@@ -180,6 +182,7 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
     static_site::add_built(source, &mut draft);
     if !is_known && draft.lacks_processes() {
         static_site::add(source, &mut draft);
+        php::add_single_page(source, &mut draft);
     }
     if is_known && draft.lacks_processes() {
         docker::add_command(source, &mut draft);

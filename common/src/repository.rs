@@ -26,6 +26,35 @@ pub struct Keys {
     pub known_hosts: Option<String>,
 }
 
+/// The place of an application in a repository that has several.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ProjectFolder {
+    /// The directory to deploy; the whole repository if omitted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub directory: Option<String>,
+    /// The manifest, relative to that directory or else to the repository; `manifest.yml` if omitted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub manifest: Option<String>,
+}
+
+impl ProjectFolder {
+    /// True for the whole repository, with the usual manifest.
+    #[must_use]
+    pub fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Fills what is not given from `other`.
+    #[must_use]
+    pub fn or(self, other: Self) -> Self {
+        Self {
+            directory: self.directory.or(other.directory),
+            manifest: self.manifest.or(other.manifest),
+        }
+    }
+}
+
 /// A task: fetch a commit and deploy it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchOrder {
@@ -33,6 +62,9 @@ pub struct FetchOrder {
     pub url: String,
     /// The branch; the repository's main branch if omitted.
     pub branch: Option<String>,
+    /// The place of the application in the repository.
+    #[serde(default, skip_serializing_if = "ProjectFolder::is_default")]
+    pub folder: ProjectFolder,
     /// The credentials for reading the repository.
     pub keys: Keys,
     /// The forge to report the result to, if a webhook requested the deployment.

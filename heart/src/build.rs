@@ -9,16 +9,20 @@
 //! instance.
 
 mod cache;
+mod diagnosis;
 mod output;
 mod release;
+mod virtual_environments;
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use common::application::{Limits, ShellScript};
 use common::assignment::{AssignedBuild, BuildState, PackageReference};
+use common::fetched_language::FETCH_COMMAND;
 use common::id::{ApplicationId, InstanceId, JobId};
 use common::instance::{Failure, FailureCode};
+use common::job::waiting_for_builds;
 use host::remove_if_present;
 use package::{Contents, LeftOut, PackError, Packed};
 use tokio_util::sync::CancellationToken;
@@ -91,11 +95,13 @@ impl Shared {
             None if assigned.is_release => return self.release(assigned, cancelled).await,
             None => {}
         }
-        let permit = tokio::select! {
-            permit = self.builds.acquire() => permit,
+        let job = assigned.job;
+        let on_wait =
+            |others: Vec<JobId>| self.tell_in_log(job, 0, waiting_for_builds("its node", &others));
+        let _turn = tokio::select! {
+            turn = self.builds.enter(job, on_wait) => turn,
             () = cancelled.cancelled() => return Err(given_up()),
         };
-        let _permit = permit.expect("the semaphore is never closed");
         let directory = self.directories.build(assigned.job);
         let outcome = self.work(assigned, &directory, cancelled).await;
         let root = directory.root().to_owned();
@@ -110,7 +116,23 @@ impl Shared {
         cancelled: &CancellationToken,
     ) -> Result<PackageReference, Failure> {
         self.copy_source(assigned, directory, cancelled).await?;
-        let logged = self.run_commands(assigned, directory, cancelled).await?;
+        if assigned.is_clean {
+            let cache = self.cache(assigned.subject.application_id, None)?;
+            blocking(move || cache.clear()).await?;
+        }
+        let logged = self
+            .run_commands(assigned, directory, cancelled)
+            .await
+            .map_err(|mut failure| {
+                if let Some(reason) = diagnosis::reason(&failure.output_tail) {
+                    failure.message = format!("{}: {reason}", failure.message);
+                }
+                failure
+            })?;
+        if self.planner.home(assigned.home.as_deref()).is_none() {
+            let code = directory.code();
+            blocking(move || virtual_environments::make_movable(&code)).await?;
+        }
         let file = directory.root().join("package");
         let packed = pack(directory.code(), file.clone()).await?;
         if let Some(notice) = LeftOut::notice(&packed.left_out) {
@@ -302,12 +324,8 @@ impl Shared {
     ) -> Result<u64, Failure> {
         let over = CancellationToken::new();
         let forwarder = Forwarder::new(self.client.clone(), assigned.job, directory.log());
-        // The log already has the output of the build.
-        let forwarder = match assigned.is_release {
-            true => forwarder.behind_the_rest().await,
-            false => forwarder,
-        };
-        let forwarding = forwarder.run(over.clone());
+        // The log may have the output of the build, or say that it waited.
+        let forwarding = async { forwarder.behind_the_rest().await.run(over.clone()).await };
         let running = async {
             let outcome = scripts.run(&self.runs, cancelled).await;
             over.cancel();
@@ -343,6 +361,13 @@ fn with_run(assigned: &AssignedBuild) -> Result<(Vec<ShellScript>, Vec<String>),
     let mut scripts = assigned.scripts.clone();
     if !assigned.is_release && assigned.run.is_none() {
         for script in &mut scripts {
+            if script
+                .commands
+                .first()
+                .is_some_and(|command| command.starts_with(FETCH_COMMAND))
+            {
+                script.commands.insert(0, runtime::fetch_command());
+            }
             script.commands.insert(0, cache::COMMAND.to_owned());
         }
     }

@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::attended::AttendedCommands;
+use crate::build_queue::BuildQueue;
 use crate::config::Config;
 use crate::crash_point::Crash;
 use crate::directories::Directories;
@@ -47,8 +48,7 @@ const COPIES_AT_ONCE: usize = 4;
 const SPAWNS_AT_ONCE: usize = 16;
 /// Trees deleted at once.
 const REMOVALS_AT_ONCE: usize = 4;
-/// Builds at once: compilers use all cores, and instances need some.
-const BUILDS_AT_ONCE: usize = 2;
+
 /// Events that may wait for the main loop. If the queue is full, tasks wait.
 pub(crate) const EVENTS_MAX: usize = 1024;
 
@@ -85,7 +85,7 @@ pub(crate) struct Shared {
     copies: Semaphore,
     spawns: Semaphore,
     removals: Semaphore,
-    pub(crate) builds: Semaphore,
+    pub(crate) builds: BuildQueue,
 }
 
 impl std::ops::Deref for Executor {
@@ -131,7 +131,7 @@ impl Executor {
             copies: Semaphore::new(COPIES_AT_ONCE),
             spawns: Semaphore::new(SPAWNS_AT_ONCE),
             removals: Semaphore::new(REMOVALS_AT_ONCE),
-            builds: Semaphore::new(BUILDS_AT_ONCE),
+            builds: BuildQueue::new(config.builds_at_once),
         };
         (Self(Arc::new(shared)), receiver)
     }

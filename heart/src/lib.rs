@@ -37,6 +37,7 @@ pub mod static_site;
 mod adopt;
 mod attended;
 mod build;
+mod build_queue;
 mod clock;
 mod contact;
 mod control_groups;

@@ -21,8 +21,10 @@ use std::sync::LazyLock;
 
 use common::application::{Program, RuntimeSpec};
 use common::assignment::AssignedInstance;
+use common::fetched_language::{self, FETCHED, FetchableLanguage};
 use common::id::PluginName;
 use common::instance::{Failure, FailureCode};
+use common::manifest::runtime::{LATEST, NODE, PYTHON};
 
 use crate::directories::WorkDirectory;
 use crate::failure::{failure, failure_of};
@@ -133,6 +135,8 @@ impl Start<'_> {
 pub(crate) struct NodeRuntime {
     runtime: &'static dyn Runtime,
     language: Option<(&'static Language, &'static Installed)>,
+    /// The language instead, if it is in the package.
+    fetched: Option<(&'static Language, &'static FetchableLanguage)>,
 }
 
 impl NodeRuntime {
@@ -146,6 +150,16 @@ impl NodeRuntime {
         };
         let language = match runtime.versions() {
             Versions::Own(_) => None,
+            Versions::Installed(language)
+                if spec.version == FETCHED && fetchable(plugin).is_some() =>
+            {
+                let fetched = fetchable(plugin).map(|fetched| (language, fetched));
+                return Ok(Self {
+                    runtime,
+                    language: None,
+                    fetched,
+                });
+            }
             Versions::Installed(language) => {
                 let installed = INSTALLED.get(plugin).map(Vec::as_slice).unwrap_or_default();
                 let newest = language::newest(installed, &spec.version).ok_or_else(|| {
@@ -155,7 +169,11 @@ impl NodeRuntime {
                 Some((language, newest))
             }
         };
-        Ok(Self { runtime, language })
+        Ok(Self {
+            runtime,
+            language,
+            fetched: None,
+        })
     }
 
     /// Puts this version first in the `PATH` of commands. `directory` gets a directory with the runtime's commands.
@@ -165,10 +183,25 @@ impl NodeRuntime {
         directory: &WorkDirectory,
         has_sandbox: bool,
     ) -> Result<(), Failure> {
+        let home = environment.get("HOME").cloned().unwrap_or_default();
+        if let Some((language, fetched)) = self.fetched {
+            if fetched.plugin == PYTHON && !has_sandbox {
+                let text = "a fetched Python needs a sandbox, which this node lacks: install that version there";
+                return Err(failure(FailureCode::Unsupported, text));
+            }
+            let root = format!("{home}/{}/{}", fetched_language::DIRECTORY, fetched.name);
+            let path = environment.entry("PATH".to_owned()).or_default();
+            *path = format!("{home}/{}:{root}/bin:{path}", language.own);
+            if fetched.plugin == NODE {
+                // Native modules need the headers of this version.
+                environment
+                    .entry("npm_config_nodedir".to_owned())
+                    .or_insert(root);
+            }
+        }
         let Some((language, installed)) = self.language else {
             return add_usual_names(environment, directory, has_sandbox);
         };
-        let home = environment.get("HOME").cloned().unwrap_or_default();
         let path = environment.entry("PATH".to_owned()).or_default();
         *path = language
             .path(installed, &directory.commands(), path)
@@ -219,6 +252,26 @@ pub(crate) fn add_usual_names(
     Ok(())
 }
 
+fn fetchable(plugin: &str) -> Option<&'static FetchableLanguage> {
+    fetched_language::LANGUAGES
+        .iter()
+        .find(|language| language.plugin == plugin)
+}
+
+/// Defines the command that fetches a language, with the package managers of this node's newest Node.js and Python.
+pub(crate) fn fetch_command() -> String {
+    let newest = [NODE, PYTHON]
+        .into_iter()
+        .filter_map(|plugin| language::newest(INSTALLED.get(plugin)?, LATEST));
+    let directories = newest.filter_map(|installed| installed.program.parent()?.to_str());
+    let directories: Vec<String> = directories.map(common::launch::quoted).collect();
+    format!(
+        "PATH={}:$PATH\n{}",
+        directories.join(":"),
+        include_str!("runtime/fetch.sh")
+    )
+}
+
 /// The programs of all installed versions on this node.
 pub(crate) fn programs() -> impl Iterator<Item = PathBuf> {
     let installed = INSTALLED.values().flatten();
@@ -229,13 +282,14 @@ pub(crate) fn programs() -> impl Iterator<Item = PathBuf> {
 #[must_use]
 pub fn offered() -> BTreeMap<PluginName, Vec<String>> {
     let offered = runtimes().map(|runtime| {
-        let versions = match runtime.versions() {
+        let mut versions = match runtime.versions() {
             Versions::Own(version) => vec![version.to_owned()],
             Versions::Installed(_) => INSTALLED
                 .get(runtime.name())
                 .map(|installed| language::prefixes(installed))
                 .unwrap_or_default(),
         };
+        versions.extend(fetchable(runtime.name()).map(|_| FETCHED.to_owned()));
         let name = PluginName::parse(runtime.name());
         (name.expect("our own names keep the rule"), versions)
     });

@@ -111,6 +111,7 @@ pub(crate) fn build(job: u64) -> AssignedBuild {
         shared_directories: Vec::new(),
         keep: None,
         timeout: Span::seconds(60),
+        is_clean: false,
     }
 }
 

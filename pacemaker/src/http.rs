@@ -53,6 +53,7 @@ mod sessions;
 mod settings;
 mod ssh_keys;
 mod statistics;
+mod suggested_services;
 mod table;
 mod tokens;
 mod upgrades;

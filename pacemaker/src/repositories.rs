@@ -106,7 +106,7 @@ impl Duty for Repositories {
     type Key = (ApplicationId, u64);
     /// A fetch, and how often it was tried.
     type Task = (DueFetch, u32);
-    /// Each ends in a build, and a heart runs two builds at a time.
+    /// Each ends in a build, and a heart runs two builds at a time by default.
     const AT_ONCE: usize = 4;
 
     fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
@@ -199,6 +199,7 @@ impl Repositories {
             Some(FetchOrder {
                 url: repository.url.clone(),
                 branch: branch.cloned(),
+                folder: repository.folder.clone(),
                 keys: secrets.keys,
                 forge: due.wanted.forge,
             })
@@ -211,12 +212,18 @@ impl Repositories {
             });
         };
         let url = order.url.clone();
+        // An older `pm` would ignore the folder and deploy the whole repository, but it refuses this flag.
+        let guard = (!order.folder.is_default()).then(|| "--folder".to_owned());
         let order =
             serde_json::to_string(&order).map_err(|error| RetryReason::Lost(error.to_string()))?;
         let token = self.let_in(&workspace, &application).await?;
         let arguments = ["git", "fetch", application.as_str()];
         let task = DelegatedTask {
-            arguments: arguments.map(str::to_owned).into(),
+            arguments: arguments
+                .map(str::to_owned)
+                .into_iter()
+                .chain(guard)
+                .collect(),
             secrets: BTreeMap::from([("PM_TOKEN", token.clone()), (ORDER, Secret::new(order))]),
             workspace,
             application,

@@ -155,6 +155,7 @@ impl Start<'_> {
         config.instance_address = self.plan.whereabouts.instances;
         config.ports = self.plan.instance_ports.0.clone();
         config.node_tags = self.plan.tags();
+        config.builds_at_once = self.plan.builds.at_once;
         config.pause = self.starter.roles.pause();
         config.sandboxes = self.plan.sandboxes.clone();
         let private = [self.directory.path(), Path::new(CONFIGURATION)];

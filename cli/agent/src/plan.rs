@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-use common::node::{NodeDescription, Role};
+use common::node::{BuildCapacity, NodeDescription, Role};
 use router::Network;
 
 use crate::address::{AdvertisedAddresses, ConfiguredAddresses, everywhere};
@@ -38,6 +38,8 @@ pub struct NodePlan {
     pub(crate) trusted_clients: Vec<Network>,
     /// Whether the router logs each request.
     pub(crate) access_log: bool,
+    /// The node's part in builds.
+    pub(crate) builds: BuildCapacity,
     /// How applications are isolated from each other.
     pub(crate) sandboxes: heart::config::SandboxSettings,
     name: String,
@@ -63,6 +65,7 @@ impl NodePlan {
         towards: &[String],
     ) -> Result<Self, Error> {
         let sandboxes = settings.sandboxes(Vec::new());
+        let builds = build_capacity(&settings)?;
         let roles: BTreeSet<Role> = match settings.roles {
             Some(roles) if roles.is_empty() => {
                 return Err(Error::setting("roles", "is empty"));
@@ -107,6 +110,7 @@ impl NodePlan {
             ssh: settings.ssh_port.map(public),
             trusted_clients: networks(settings.trusted_clients.unwrap_or_default())?,
             access_log: settings.access_log.unwrap_or(true),
+            builds,
             sandboxes,
             name,
             zone: settings.zone,
@@ -147,6 +151,7 @@ impl NodePlan {
             api: self.api(),
             tags: self.tags.clone(),
             zone: self.zone.clone(),
+            builds: self.builds,
             runtimes: if has_heart {
                 heart::runtime::offered()
             } else {
@@ -159,6 +164,22 @@ impl NodePlan {
     pub(crate) fn tags(&self) -> BTreeMap<String, serde_json::Value> {
         self.tags.clone()
     }
+}
+
+fn build_capacity(settings: &NodeSettings) -> Result<BuildCapacity, Error> {
+    let capacity = BuildCapacity {
+        at_once: settings
+            .builds
+            .unwrap_or_else(|| BuildCapacity::default().at_once),
+        is_reserved: settings.builds_only.unwrap_or_default(),
+    };
+    if capacity.is_reserved && capacity.at_once == 0 {
+        return Err(Error::setting(
+            "builds",
+            "must be at least 1 with `builds_only`",
+        ));
+    }
+    Ok(capacity)
 }
 
 /// The machine's hostname.

@@ -73,6 +73,12 @@ pub struct NodeSettings {
     /// Whether the router logs each request; by default yes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access_log: Option<bool>,
+    /// The number of builds at once; 0 excludes the node from builds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub builds: Option<u16>,
+    /// Whether the node is reserved for builds; by default no.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub builds_only: Option<bool>,
     /// How strictly applications are isolated; by default as far as the machine supports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub isolation: Option<Isolation>,
@@ -123,6 +129,8 @@ impl NodeSettings {
             ssh_port: self.ssh_port.or(other.ssh_port),
             trusted_clients: self.trusted_clients.or(other.trusted_clients),
             access_log: self.access_log.or(other.access_log),
+            builds: self.builds.or(other.builds),
+            builds_only: self.builds_only.or(other.builds_only),
             isolation: self.isolation.or(other.isolation),
             application_users: self.application_users.or(other.application_users),
             default_limits: self.default_limits.or(other.default_limits),

@@ -84,6 +84,12 @@ pub(crate) struct NodeArguments {
     /// Whether the router logs each request [default: true].
     #[arg(long, env = "PM_ACCESS_LOG", value_name = "BOOL", value_parser = value::boolean)]
     pub(crate) access_log: Option<bool>,
+    /// The number of builds at once; 0 excludes this node from builds [default: 2].
+    #[arg(long, env = "PM_BUILDS", value_name = "NUMBER")]
+    pub(crate) builds: Option<u16>,
+    /// Whether this node is reserved for builds, and gets no instances [default: false].
+    #[arg(long, env = "PM_BUILDS_ONLY", value_name = "BOOL", value_parser = value::boolean)]
+    pub(crate) builds_only: Option<bool>,
     #[command(flatten)]
     pub(crate) sandboxes: SandboxArguments,
 }
@@ -107,6 +113,8 @@ impl From<NodeArguments> for NodeSettings {
             ssh_port: typed.ssh_port,
             trusted_clients: typed.trusted_clients,
             access_log: typed.access_log,
+            builds: typed.builds,
+            builds_only: typed.builds_only,
             ..Self::from(typed.sandboxes)
         }
     }

@@ -14,6 +14,7 @@ use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::manifest::Manifest;
 use crate::progress::bytes;
+use crate::revision;
 use crate::temporary::TemporaryFile;
 
 /// Packages up to this size are uploaded whole, without looking for the changes first.
@@ -55,7 +56,10 @@ impl Package {
         let (contents, git_ignored) = blocking(doing, move || {
             let contents = match has_manifest {
                 true => Contents::of_source(&source)?,
-                false => Contents::of_project(&source)?,
+                false => Contents::of_project(
+                    &source,
+                    &revision::listed_files(&source, &["--recurse-submodules"]),
+                )?,
             };
             let git_ignored = contents.git_ignored();
             Ok((contents, git_ignored))
@@ -72,6 +76,19 @@ impl Package {
         let mut notices: Vec<String> = LeftOut::notice(&packed.left_out).into_iter().collect();
         notices.extend(forbidden(directory, &manifest.checked.spec));
         notices.extend(git_ignored.iter().take(GIT_IGNORED_NAMED).map(sent_anyway));
+        if !has_manifest {
+            let changed = revision::listed_files(
+                directory,
+                &["--modified", "--ignored", "--exclude-standard"],
+            );
+            let changed = changed
+                .iter()
+                .filter(|path| directory.join(path).exists())
+                .take(GIT_IGNORED_NAMED);
+            notices.extend(changed.map(|path| {
+                format!("{} is deployed with your changes, because git tracks it although .gitignore lists it", path.display())
+            }));
+        }
         for notice in &notices {
             progress.line(&format!("notice: {notice}"));
         }

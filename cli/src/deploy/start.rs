@@ -3,8 +3,8 @@
 use common::api::{DeployRequest, JobStarted};
 use common::id::ApplicationName;
 
-use super::DeployArguments;
 use super::package::Package;
+use super::{DeployArguments, Skip};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
 use crate::turn::in_turn;
@@ -24,12 +24,23 @@ impl Start<'_> {
     /// Trying this before the upload saves a request: after a mistake elsewhere, the package is usually known.
     pub(super) async fn ask(&self, request: &DeployRequest) -> Result<JobStarted, CommandError> {
         let answer = self.ask_once(request).await?;
-        let is_third = request.origin.is_some() || !request.suggested_keep.is_empty();
+        let is_third = request.origin.is_some()
+            || !request.suggested_keep.is_empty()
+            || !request.suggested_services.is_empty()
+            || request.unless_unchanged;
         let is_new = is_third || request.revision.is_some();
         if is_new && answer.as_ref().is_err_and(is_unknown_key) {
+            for service in &request.suggested_services {
+                self.connection.progress.line(&format!(
+                    "notice: this cluster is too old to add databases by itself; if `{0}` lacks one, run `pm service create {0} {1} --plugin {2}`",
+                    self.application, service.name, service.plugin
+                ));
+            }
             let older = DeployRequest {
                 origin: None,
                 suggested_keep: Vec::new(),
+                suggested_services: Vec::new(),
+                unless_unchanged: false,
                 // The second release already supports revisions.
                 revision: request.revision.clone().filter(|_| is_third),
                 ..request.clone()
@@ -65,11 +76,8 @@ impl Start<'_> {
 
     /// Refuses a deployment if the commit that it follows is no longer current, or if its own commit already is.
     async fn check_current(&self, request: &DeployRequest) -> Result<(), CommandError> {
-        let DeployArguments {
-            follows,
-            skips_current,
-            ..
-        } = self.arguments;
+        let follows = &self.arguments.follows;
+        let skips_current = self.arguments.skips == Skip::SameCommit;
         if follows.is_none() && !skips_current {
             return Ok(());
         }
@@ -82,7 +90,7 @@ impl Start<'_> {
         let Some(revision) = current.and_then(|version| version.revision) else {
             return Ok(());
         };
-        if *skips_current && request.revision.as_ref() == Some(&revision) {
+        if skips_current && request.revision.as_ref() == Some(&revision) {
             let why = "the commit is already current";
             return Err(CommandError::new(code::UNCHANGED, self.doing, why));
         }

@@ -78,6 +78,21 @@ pub(super) async fn run(
     new_application::mention(connection, &arguments.application).await;
     let asked = arguments.settings.iter();
     let asked = asked.filter(|setting| setting.value.is_none()).count();
+    if let [
+        Assignment { name, value: None },
+        Assignment {
+            name: next,
+            value: None,
+        },
+    ] = arguments.settings.as_slice()
+        && next.as_str().contains(|one: char| one.is_ascii_lowercase())
+        && !arguments.generate
+    {
+        let hint = format!(
+            "asking for the values of two secrets; if you meant `{name}=VALUE`, press Ctrl-C and write it with `=`"
+        );
+        connection.progress.line(&hint);
+    }
     for setting in &arguments.settings {
         let name = &setting.name;
         let value = match &setting.value {

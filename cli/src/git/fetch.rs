@@ -35,7 +35,7 @@ pub(super) async fn run(
         commit: None,
         credentials: &Credentials::of(&order.keys, &order.url)?,
     };
-    let source = wanted.fetch().map_err(needs_password)?;
+    let mut source = wanted.fetch().map_err(needs_password)?;
     let revision = revision::of(&source.directory);
     let reporter = Reporter {
         order: &order,
@@ -45,11 +45,10 @@ pub(super) async fn run(
     reporter
         .tell(Progress::Begun, "It is being deployed.", None)
         .await;
-    let arguments = DeployArguments {
-        name: Some(application.clone()),
-        ..DeployArguments::default()
+    let deployed = match DeployArguments::of_folder(application, &mut source, &order.folder) {
+        Ok(arguments) => deploy::deploy_source(&source, &arguments, global).await,
+        Err(error) => Err(error),
     };
-    let deployed = deploy::deploy_source(&source, &arguments, global).await;
     match &deployed {
         Ok(DeployOutput { version, urls, .. }) => {
             let words = format!("It is version {version}.");

@@ -1,13 +1,14 @@
 //! `pm git receive`: the hook of a push. It deploys a branch, and accepts the push if that succeeds.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use clap::Args;
 use common::id::ApplicationName;
+use common::repository::ProjectFolder;
 
 use super::receiver::{
-    APPLICATION, BRANCH, CURRENT, REPLACE, REPOSITORY, UNKNOWN, UNKNOWN_IN_WORDS,
+    APPLICATION, BRANCH, CURRENT, FOLDER, PUSH_OPTIONS, REPOSITORY, UNKNOWN, UNKNOWN_IN_WORDS,
 };
 use super::{BRANCHES, failed, told};
 use crate::access::GlobalArguments;
@@ -57,12 +58,17 @@ pub(super) async fn run(
         // Git keeps the new objects separate until the push is accepted.
         quarantine: std::env::var_os("GIT_QUARANTINE_PATH").map(PathBuf::from),
     };
-    let source = Source::of_commit(&repository, &pushed.new, application.as_str())?;
+    let mut source = Source::of_commit(&repository, &pushed.new, application.as_str())?;
+    let folder = serde_json::from_str(&variable(FOLDER)?).map_err(|error| failed(doing, &error))?;
+    let folder = ProjectFolder {
+        directory: push_option("dir="),
+        manifest: push_option("manifest="),
+    }
+    .or(folder);
     let arguments = DeployArguments {
-        name: Some(application),
         // Of two simultaneous pushes, the second does not know about the first.
         follows: std::env::var(CURRENT).ok().filter(|_| !is_replacing()),
-        ..DeployArguments::default()
+        ..DeployArguments::of_folder(&application, &mut source, &folder)?
     };
     deploy::run_source(&source, &arguments, global).await
 }
@@ -126,5 +132,15 @@ fn here(arguments: &[&str]) -> Command {
 
 /// True if the user pushed with `--push-option=replace`.
 fn is_replacing() -> bool {
-    Path::new(REPLACE).exists()
+    push_option("replace").is_some_and(|rest| rest.is_empty())
+}
+
+/// The rest of the last push option with this beginning.
+fn push_option(beginning: &str) -> Option<String> {
+    let options = std::fs::read_to_string(PUSH_OPTIONS).ok()?;
+    options
+        .lines()
+        .rev()
+        .find_map(|option| option.strip_prefix(beginning))
+        .map(str::to_owned)
 }

@@ -10,9 +10,11 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use common::api::VersionView;
 use common::api::git::RECEIVE_PACK;
+use common::api::repositories::VIEW;
+use common::api::{NoQuery, VersionView};
 use common::id::ApplicationName;
+use common::repository::ProjectFolder;
 use common::revision::Revision;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -20,6 +22,7 @@ use super::{BRANCHES, failed, git, told};
 use crate::access::GlobalArguments;
 use crate::connection::Connection;
 use crate::error::CommandError;
+use crate::source::FolderArguments;
 use crate::temporary::TemporaryDirectory;
 
 /// Arguments of `pm git serve`, the receiving end of a push.
@@ -32,6 +35,8 @@ pub(crate) struct ServeArguments {
     /// The only branch to deploy.
     #[arg(long)]
     branch: Option<String>,
+    #[command(flatten)]
+    folder: FolderArguments,
 }
 
 /// Arguments of `pm git answer`, the receiving end of a push to the cluster.
@@ -45,6 +50,9 @@ pub(crate) struct AnswerArguments {
     /// Receive the whole push in one process, as over SSH.
     #[arg(long)]
     stateful: bool,
+    /// The application has a folder. Older releases refuse this flag instead of deploying the whole repository.
+    #[arg(long)]
+    folder: bool,
 }
 
 /// Variables for the hook: the repository with the commits, its application, and the only branch to deploy.
@@ -56,13 +64,16 @@ pub(super) const CURRENT: &str = "PM_GIT_CURRENT";
 /// The current commit, if this repository did not have it before the push; and the same as text for people.
 pub(super) const UNKNOWN: &str = "PM_GIT_UNKNOWN";
 pub(super) const UNKNOWN_IN_WORDS: &str = "PM_GIT_UNKNOWN_IN_WORDS";
-/// A push option, and the hook that records it in a file, because git passes options only to this hook.
-pub(super) const REPLACE: &str = "replace";
+/// The application's folder, as JSON.
+pub(super) const FOLDER: &str = "PM_GIT_FOLDER";
+
+/// A file with the push options, and the hook that writes it, because git passes options only to this hook.
+pub(super) const PUSH_OPTIONS: &str = "push-options";
 const OPTIONS: &str = r#"#!/bin/sh
 number=0
 while [ "$number" -lt "${GIT_PUSH_OPTION_COUNT:-0}" ]; do
     eval "option=\$GIT_PUSH_OPTION_$number"
-    [ "$option" != replace ] || : > replace
+    printf '%s\n' "$option" >> push-options
     number=$((number + 1))
 done
 cat > /dev/null
@@ -109,6 +120,7 @@ pub(super) async fn serve(
     let push = Push {
         application,
         branch: arguments.branch.as_deref(),
+        folder: arguments.folder.clone().into(),
         known,
         options: &[],
     };
@@ -133,6 +145,7 @@ pub(super) async fn answer(
     let push = Push {
         application,
         branch: None,
+        folder: ProjectFolder::default(),
         known: cache.map_or(ExistingObjects::Nothing, ExistingObjects::Earlier),
         options,
     };
@@ -157,6 +170,8 @@ struct Push<'a> {
     application: &'a ApplicationName,
     /// The only branch to deploy.
     branch: Option<&'a str>,
+    /// The folder that the remote names.
+    folder: ProjectFolder,
     known: ExistingObjects,
     /// The options of `git receive-pack`.
     options: &'a [&'a str],
@@ -183,7 +198,9 @@ impl Push<'_> {
         }
         let mut receiver = git(&["receive-pack"]);
         receiver.args(self.options).arg(&path);
-        let version = current(self.application, global).await?;
+        let (version, connected) = current(self.application, global).await?;
+        let folder = serde_json::to_string(&self.folder.clone().or(connected));
+        receiver.env(FOLDER, folder.map_err(|error| failed(doing, &error))?);
         let revision = version.and_then(|version| version.revision);
         if let Some(revision) = revision.filter(|revision| !revision.is_changed) {
             let Revision { author, commit, .. } = &revision;
@@ -277,17 +294,42 @@ fn advertise(revision: &Revision, repository: &str, branch: Option<&str>) -> boo
     })
 }
 
-/// The application's current version.
+/// The application's current version, and its folder in the repository that it is connected to.
 async fn current(
     application: &ApplicationName,
     global: &GlobalArguments,
-) -> Result<Option<VersionView>, CommandError> {
+) -> Result<(Option<VersionView>, ProjectFolder), CommandError> {
     let connection = Connection::open(global)?;
     let found = connection
         .client
         .applications(Some(&connection.workspace), Some(application.as_str()))
         .await
         .map_err(connection.failed(format!("find `{application}`")))?;
-    let mut versions = found.into_iter().flat_map(|found| found.versions);
-    Ok(versions.find(|version| version.is_current))
+    let Some(found) = found.into_iter().next() else {
+        return Ok(Default::default());
+    };
+    let folder = match connection.client.get(&VIEW, found.id, &NoQuery {}).await {
+        Ok(repository) => repository.folder,
+        // It has no repository, or the cluster is of the first release.
+        Err(error)
+            if error
+                .problem()
+                .is_some_and(|problem| [404, 422].contains(&problem.status)) =>
+        {
+            ProjectFolder::default()
+        }
+        Err(error) => {
+            return Err(connection
+                .failed(format!("find the repository of `{application}`"))(
+                error
+            ));
+        }
+    };
+    Ok((
+        found
+            .versions
+            .into_iter()
+            .find(|version| version.is_current),
+        folder,
+    ))
 }

@@ -10,6 +10,7 @@ use super::{BRANCHES, failed, git, told};
 use crate::access::GlobalArguments;
 use crate::error::CommandError;
 use crate::output::Output;
+use crate::source::FolderArguments;
 
 /// How git marks a program that replaces a server.
 const TRANSPORT: &str = "ext::";
@@ -27,6 +28,8 @@ pub(crate) struct RemoteArguments {
     /// The only branch to deploy [default: main and master].
     #[arg(long)]
     branch: Option<String>,
+    #[command(flatten)]
+    folder: FolderArguments,
 }
 
 pub(super) fn run(
@@ -37,35 +40,10 @@ pub(super) fn run(
         application,
         name,
         branch,
+        ..
     } = arguments;
     let doing = format!("add the remote `{name}`");
-    let program = std::env::current_exe().map_err(|error| failed(&doing, &error))?;
-    let mut words = vec![
-        program.to_string_lossy().into_owned(),
-        "git".to_owned(),
-        "serve".to_owned(),
-        SERVICE.to_owned(),
-        application.to_string(),
-        "--workspace".to_owned(),
-        global.workspace.to_string(),
-    ];
-    if let Some(branch) = branch {
-        words.extend(["--branch".to_owned(), branch.clone()]);
-    }
-    // The remote keeps pushing to this cluster, even after a login to another one.
-    if let Some(url) = &global.url {
-        words.extend(["--url".to_owned(), url.clone()]);
-    }
-    if let Some(ca) = &global.ca {
-        let whole = ca.canonicalize().map_err(|error| failed(&doing, &error))?;
-        words.extend(["--ca".to_owned(), whole.to_string_lossy().into_owned()]);
-    }
-    // Spaces separate the words of such an address, so those inside a word are escaped.
-    let escaped = words.iter().map(|word| match word.as_str() {
-        SERVICE => SERVICE.to_owned(),
-        word => word.replace('%', "%%").replace(' ', "% "),
-    });
-    let address = format!("{TRANSPORT}{}", escaped.collect::<Vec<_>>().join(" "));
+    let address = address(arguments, global, &doing)?;
     let key = format!("remote.{name}.url");
     let known = told(git(&["config", "--get", &key]), &doing).ok();
     let known = known.filter(|known| *known != address);
@@ -108,4 +86,56 @@ pub(super) fn run(
             before.unwrap_or_default()
         )
     })
+}
+
+/// The address of the remote: the command that receives a push.
+fn address(
+    arguments: &RemoteArguments,
+    global: &GlobalArguments,
+    doing: &str,
+) -> Result<String, CommandError> {
+    let RemoteArguments {
+        application,
+        branch,
+        folder,
+        ..
+    } = arguments;
+    let program = std::env::current_exe().map_err(|error| failed(doing, &error))?;
+    let mut words = vec![
+        program.to_string_lossy().into_owned(),
+        "git".to_owned(),
+        "serve".to_owned(),
+        SERVICE.to_owned(),
+        application.to_string(),
+        "--workspace".to_owned(),
+        global.workspace.to_string(),
+    ];
+    for (flag, value) in [
+        ("--branch", branch),
+        ("--dir", &folder.dir),
+        ("--manifest", &folder.manifest),
+    ] {
+        words.extend(
+            value
+                .iter()
+                .flat_map(|value| [flag.to_owned(), value.clone()]),
+        );
+    }
+    // The remote keeps pushing to this cluster, even after a login to another one.
+    if let Some(url) = &global.url {
+        words.extend(["--url".to_owned(), url.clone()]);
+    }
+    if let Some(ca) = &global.ca {
+        let whole = ca.canonicalize().map_err(|error| failed(doing, &error))?;
+        words.extend(["--ca".to_owned(), whole.to_string_lossy().into_owned()]);
+    }
+    // Spaces separate the words of such an address, so those inside a word are escaped.
+    let escaped = words.iter().map(|word| match word.as_str() {
+        SERVICE => SERVICE.to_owned(),
+        word => word.replace('%', "%%").replace(' ', "% "),
+    });
+    Ok(format!(
+        "{TRANSPORT}{}",
+        escaped.collect::<Vec<_>>().join(" ")
+    ))
 }

@@ -12,7 +12,11 @@ use super::recognise;
 const EXPECTED: [(&str, &[&str]); 40] = [
     (
         "app-json-every-key",
-        &["`SECRET` has no value", "`addons` is not carried over"],
+        &[
+            "`SECRET` has no value",
+            "`db` is a PostgreSQL",
+            "add-on `scheduler`",
+        ],
     ),
     (
         "app-json-trailing-comma",
@@ -130,7 +134,6 @@ const EXPECTED: [(&str, &[&str]); 40] = [
             "PYTHONPATH: \"/app/current/project/lib:/app/current/project\"",
             "GREETING: \"hello world\"",
             "celeryd --concurrency=2",
-            "no database is written",
         ],
     ),
     (

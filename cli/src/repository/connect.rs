@@ -14,6 +14,7 @@ use super::fetch;
 use super::keys::{self, GeneratedKeys};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandError;
+use crate::source::FolderArguments;
 use crate::suggestion::typed_in;
 use crate::value;
 
@@ -34,6 +35,8 @@ pub(crate) struct ConnectArguments {
     /// The branch to deploy [default: the repository's main branch].
     #[arg(long)]
     branch: Option<String>,
+    #[command(flatten)]
+    folder: FolderArguments,
     /// The user whose token or password is asked for, for an https address.
     #[arg(long, value_name = "NAME")]
     pub(super) user: Option<String>,
@@ -91,6 +94,7 @@ pub(super) async fn run(
         url: arguments.address.clone(),
         branch: arguments.branch.clone(),
         has_previews: arguments.pull_requests,
+        folder: arguments.folder.clone().into(),
         keys,
         hook_secret: hook_secret.clone().map(Secret::new),
     };

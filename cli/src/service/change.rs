@@ -27,7 +27,7 @@ pub(crate) struct CreateArguments {
     application: ApplicationName,
     /// The service's name in the application.
     service: ServiceName,
-    /// The plugin that manifests would name, such as paasmaker.service.postgres.
+    /// The plugin that manifests would name, such as paasmaker.service.postgres, or just postgres.
     #[arg(long)]
     plugin: PluginName,
 }

@@ -2,7 +2,7 @@
 //!
 //! Nothing is opened through a symbolic link, because a build may leave any link behind.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{CString, OsStr, OsString};
 use std::fs;
 use std::io;
@@ -91,15 +91,16 @@ impl Contents {
     /// # Errors
     /// Names what is unreadable, or exceeds the limits of a package.
     pub fn of_source(directory: &Path) -> Result<Self, PackError> {
-        Self::read(directory, Origin::Source, &[PMIGNORE])
+        Self::read(directory, Origin::Source, &[PMIGNORE], &BTreeSet::new())
     }
 
-    /// Does the same for a project without a manifest, but also without what `.gitignore` lists.
+    /// Does the same for a project without a manifest, but also without what `.gitignore` lists. As in git, that does
+    /// not concern `tracked` files. Nor does it concern the `.htaccess` of a subdirectory, which may protect its files.
     ///
     /// # Errors
     /// The same as [`of_source`](Self::of_source).
-    pub fn of_project(directory: &Path) -> Result<Self, PackError> {
-        Self::read(directory, Origin::Source, &[GITIGNORE, PMIGNORE])
+    pub fn of_project(directory: &Path, tracked: &BTreeSet<PathBuf>) -> Result<Self, PackError> {
+        Self::read(directory, Origin::Source, &[GITIGNORE, PMIGNORE], tracked)
     }
 
     /// Lists the result of a build, without [`EXCLUDED_NAMES`].
@@ -107,7 +108,7 @@ impl Contents {
     /// # Errors
     /// Names what is unreadable, or exceeds the limits of a package.
     pub fn of_build(directory: &Path) -> Result<Self, PackError> {
-        Self::read(directory, Origin::Build, &[])
+        Self::read(directory, Origin::Build, &[], &BTreeSet::new())
     }
 
     /// The size of the uncompressed archive.
@@ -120,6 +121,7 @@ impl Contents {
         directory: &Path,
         origin: Origin,
         ignoring: &'static [&'static str],
+        tracked: &BTreeSet<PathBuf>,
     ) -> Result<Self, PackError> {
         let limits = Limits::default();
         let mut walk = Walk {
@@ -127,6 +129,9 @@ impl Contents {
             ignoring,
             limits,
             rules: Rules::default(),
+            own_rules: Rules::default(),
+            tracked,
+            is_in_ignored: false,
             bytes: 0,
             count: 0,
             largest: Vec::new(),
@@ -161,6 +166,11 @@ struct Walk<'a> {
     ignoring: &'static [&'static str],
     limits: Limits,
     rules: Rules,
+    /// Only those of [`PMIGNORE`], which also apply to tracked files.
+    own_rules: Rules,
+    tracked: &'a BTreeSet<PathBuf>,
+    /// True in a directory that is only packed for its tracked files.
+    is_in_ignored: bool,
     bytes: u64,
     count: u64,
     largest: Vec<LargeFile>,
@@ -172,7 +182,7 @@ struct Walk<'a> {
 impl Walk<'_> {
     fn list(&mut self, directory: &OwnedFd, inside: &Path) -> Result<Vec<Entry>, PackError> {
         let names = names(directory).map_err(|errno| self.read_error(inside, errno))?;
-        let depth = self.rules.depth();
+        let (depth, own_depth) = (self.rules.depth(), self.own_rules.depth());
         for file in self.ignoring {
             if names.iter().any(|name| name == file) {
                 self.add_rules(inside, file)?;
@@ -183,6 +193,7 @@ impl Walk<'_> {
             entries.extend(self.entry(directory, inside.join(&name), name)?);
         }
         self.rules.leave(depth);
+        self.own_rules.leave(own_depth);
         Ok(entries)
     }
 
@@ -203,11 +214,17 @@ impl Walk<'_> {
         let file_type = FileType::from_raw_mode(found.st_mode);
         let path = self.directory.join(&inside);
         let verdict = self.rules.verdict(&path, file_type == FileType::Directory);
-        if verdict == Verdict::Ignored && inside != Path::new(MANIFEST) {
+        let is_ignored = verdict == Verdict::Ignored || self.is_in_ignored;
+        if is_ignored && inside != Path::new(MANIFEST) && !self.is_exempt(&inside, file_type) {
             return Ok(None);
         }
         let kind = match file_type {
-            FileType::Directory => self.subdirectory(parent, &inside, &name, &found)?,
+            FileType::Directory => {
+                let outer = std::mem::replace(&mut self.is_in_ignored, is_ignored);
+                let kind = self.subdirectory(parent, &inside, &name, &found)?;
+                self.is_in_ignored = outer;
+                kind
+            }
             FileType::Symlink => self.link(parent, &inside, &name, &found)?,
             FileType::RegularFile => Some(self.file(&inside, &found)?),
             FileType::Socket => return Ok(self.leave_out(inside, Reason::Socket)),
@@ -224,6 +241,20 @@ impl Walk<'_> {
             kind,
             is_wanted: verdict == Verdict::Wanted,
         }))
+    }
+
+    /// True if `.gitignore` does not apply to a path, and [`PMIGNORE`] does not list it.
+    fn is_exempt(&self, inside: &Path, file_type: FileType) -> bool {
+        let mut following = self.tracked.range(inside.to_owned()..);
+        let is_tracked = following
+            .next()
+            .is_some_and(|path| path.starts_with(inside));
+        let verdict = self.own_rules.verdict(
+            &self.directory.join(inside),
+            file_type == FileType::Directory,
+        );
+        let is_access_rule = inside.ends_with(".htaccess") && inside.components().count() > 1;
+        (is_tracked || is_access_rule) && verdict != Verdict::Ignored
     }
 
     fn subdirectory(
@@ -332,7 +363,10 @@ impl Walk<'_> {
             path: path.clone(),
             source,
         })?;
-        let added = self.rules.add(&directory, &content);
+        let mut added = self.rules.add(&directory, &content);
+        if file == PMIGNORE {
+            added = added.and_then(|()| self.own_rules.add(&directory, &content));
+        }
         added.map_err(|fault| PackError::Pattern {
             path,
             line: fault.line,

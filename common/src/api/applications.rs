@@ -22,6 +22,7 @@ use crate::manifest::service::FILESYSTEM;
 use crate::origin::Origin;
 use crate::revision::Revision;
 use crate::rights::UserRole;
+use crate::settings::VariableName;
 use crate::time::Timestamp;
 
 /// Deploy a source that was uploaded before.
@@ -94,6 +95,16 @@ pub const COPY: Endpoint<ApplicationId, NoQuery, Json<CopyRequest>, Json<JobStar
         "/v1/applications/{application}/copies",
         "deploy the application to another workspace",
         "Deploy the current version's package to another workspace, without building it again",
+    )
+    .answers(202)
+    .role(UserRole::Developer);
+
+/// Build the source of the current version again, and deploy the result.
+pub const REBUILD: Endpoint<ApplicationId, NoQuery, Json<RebuildRequest>, Json<JobStarted>> =
+    Endpoint::post(
+        "/v1/applications/{application}/builds",
+        "build the application again",
+        "Build the source of the current version again, with the current settings, and deploy the result",
     )
     .answers(202)
     .role(UserRole::Developer);
@@ -177,6 +188,39 @@ pub struct DeployRequest {
     /// Pacemakers of the first two releases refuse this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub suggested_keep: Vec<KeptPath>,
+    /// Databases that the project's files name. The first deployment adds those that the application lacks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub suggested_services: Vec<SuggestedService>,
+    /// If true, the build begins with an empty cache.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub clean: bool,
+    /// If true, the request is refused with the code `unchanged` if the current version has this source and manifest.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unless_unchanged: bool,
+}
+
+/// A database that the files of a project name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SuggestedService {
+    /// The name of the service.
+    pub name: ServiceName,
+    /// The plugin, such as `paasmaker.service.postgres`.
+    pub plugin: PluginName,
+    /// Variables made from its credentials, as in a manifest.
+    #[serde(default)]
+    pub env: BTreeMap<VariableName, String>,
+}
+
+/// A request to build the current version again.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RebuildRequest {
+    /// If true, the build begins with an empty cache.
+    #[serde(default)]
+    pub clean: bool,
+    /// If false, start the version next to the current one without promoting it.
+    pub promote: bool,
 }
 
 /// A request to deploy the current version to another workspace.
@@ -447,5 +491,19 @@ impl ApplicationView {
         }
         found.reverse();
         found
+    }
+}
+
+impl From<&crate::application::ServiceSpec> for SuggestedService {
+    fn from(spec: &crate::application::ServiceSpec) -> Self {
+        let env = spec
+            .env
+            .iter()
+            .filter_map(|(name, template)| Some((name.parse().ok()?, template.clone())));
+        Self {
+            name: spec.name.clone(),
+            plugin: spec.plugin.clone(),
+            env: env.collect(),
+        }
     }
 }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Access, Endpoint, Json, NoQuery, Octets, Text};
 use crate::id::{ApplicationId, ApplicationName, WorkspaceStub};
-use crate::repository::{Fetched, Keys};
+use crate::repository::{Fetched, Keys, ProjectFolder};
 use crate::rights::UserRole;
 use crate::secret::Secret;
 use crate::time::Timestamp;
@@ -73,6 +73,9 @@ pub struct ConnectRepository {
     /// The branch to deploy; the repository's main branch if omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub branch: Option<String>,
+    /// The place of the application in the repository.
+    #[serde(default, skip_serializing_if = "ProjectFolder::is_default")]
+    pub folder: ProjectFolder,
     /// True if each open pull request gets its own workspace.
     #[serde(default)]
     pub has_previews: bool,
@@ -92,6 +95,9 @@ pub struct RepositoryView {
     pub url: String,
     /// The branch to deploy; the repository's main branch if omitted.
     pub branch: Option<String>,
+    /// The place of the application in the repository.
+    #[serde(default, skip_serializing_if = "ProjectFolder::is_default")]
+    pub folder: ProjectFolder,
     /// True if each open pull request gets its own workspace.
     pub has_previews: bool,
     /// The application that is deployed from it.

@@ -127,6 +127,7 @@ fn prepare(application: &Node, env: &BTreeMap<String, String>) -> Read<Option<Pr
             .flatten(),
         scripts,
         env: env.clone(),
+        is_clean: false,
     }))
 }
 

@@ -3,16 +3,15 @@
 use serde_json::{Map, Value};
 
 use super::Source;
+use super::database::Database;
 use super::draft::{Cron, Draft, label};
+use super::python::settings_with;
 use crate::cron::Schedule;
+use crate::manifest::service::REDIS;
 
 const FILE: &str = "app.json";
 /// Keys without an equivalent in a manifest, or with a different one.
-const UNCARRIED: [(&str, &str); 5] = [
-    (
-        "addons",
-        "`pm service create APP db --plugin paasmaker.service.postgres` creates a database, even before the first deployment; for other add-ons, set the variables with `pm env set APP`",
-    ),
+const UNCARRIED: [(&str, &str); 4] = [
     (
         "scripts",
         "run a command with `pm run APP -- COMMAND`, or before each release with `application.release`",
@@ -51,8 +50,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
             Some(value @ (Value::Number(_) | Value::Bool(_))) => {
                 draft.set(name, value.to_string());
             }
-            Some(Value::Null | Value::Array(_) | Value::Object(_)) | None => draft.notice(format!(
-                "{}: `{name}` has no value: unless it is already set, run `pm env set APP {name}`, with --generate for a random value",
+            Some(Value::Null | Value::Array(_) | Value::Object(_)) | None => draft.warn(format!( "{}: `{name}` has no value: unless it is already set, run `pm env set APP {name}`, with --generate for a random value",
                 place(&text, name)
             )),
         }
@@ -72,10 +70,81 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
         }
     }
     add_crons(&all, draft);
+    add_addons(&all, &place(&text, "addons"), draft);
+    // Such settings choose SQLite here, whatever the variables say.
+    let ignores_url = settings_with(source, "\"DYNO\"").is_some()
+        || ["DATABASE_URL", "dj_database_url", "django_heroku", "env.db"]
+            .iter()
+            .all(|sign| settings_with(source, sign).is_none());
+    if source.has("manage.py") && ignores_url {
+        for database in draft
+            .databases
+            .iter_mut()
+            .filter(|one| one.why.starts_with(FILE))
+        {
+            database.is_used = false;
+        }
+    }
     for (key, why) in UNCARRIED {
         if all.contains_key(key) {
             let place = place(&text, key);
             draft.notice(format!("{place}: `{key}` is not carried over: {why}"));
+        }
+    }
+}
+
+/// Add-ons are written `heroku-postgresql:essential-0`, or `{"plan": …, "as": "PREFIX"}`.
+fn add_addons(all: &Map<String, Value>, why: &str, draft: &mut Draft) {
+    for addon in all
+        .get("addons")
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten()
+    {
+        let plan = addon
+            .as_str()
+            .or_else(|| addon.get("plan")?.as_str())
+            .unwrap_or_default();
+        let product = plan.split(':').next().unwrap_or_default();
+        if product == "scheduler" {
+            draft.notice(format!("{why}: the jobs of the add-on `scheduler` are not in the project: add them with `pm cron add APP`"));
+            continue;
+        }
+        let Some(plugin) = Database::plugin_of(product) else {
+            draft.warn(format!("{why}: the add-on `{product}` does not exist here: set its variables with `pm env set APP`"));
+            continue;
+        };
+        let usual = if plugin == REDIS { "cache" } else { "db" };
+        let prefix = addon.get("as").and_then(Value::as_str);
+        let is_taken = draft.databases.iter().any(|other| other.name == usual);
+        let mut database = Database::new(
+            if is_taken {
+                prefix.unwrap_or(product)
+            } else {
+                usual
+            },
+            plugin,
+            why,
+        );
+        let own = match product {
+            "cleardb" => Some("CLEARDB_DATABASE".to_owned()),
+            _ if product.starts_with("heroku-") => None,
+            _ => Some(product.to_ascii_uppercase().replace('-', "_")),
+        };
+        if let Some(prefix) = prefix.or(own.as_deref()) {
+            database.set(&format!("{prefix}_URL"), "{url}");
+        }
+        // A compose file may have named the same database.
+        match draft
+            .databases
+            .iter_mut()
+            .find(|other| other.plugin == plugin && !other.why.starts_with(FILE))
+        {
+            Some(same) => {
+                same.env.extend(database.env);
+                same.is_used = true;
+            }
+            None => draft.databases.push(database),
         }
     }
 }

@@ -1,10 +1,12 @@
-//! `docker-compose.yml`: processes and variables.
+//! `docker-compose.yml`: processes, variables and databases.
 
 use super::Source;
+use super::database::Database;
 use super::docker::{USUAL_PORT, with_port};
 use super::draft::{Draft, Process, Program, WEB};
 use crate::launch::quoted;
 use crate::manifest::foreign;
+use crate::manifest::service::POSTGRES;
 use crate::manifest::tree::{Entry, Node};
 
 /// The names of the file, in the order in which Docker looks for them.
@@ -14,16 +16,9 @@ pub(super) const FILES: [&str; 4] = [
     "docker-compose.yml",
     "docker-compose.yaml",
 ];
-/// Images of databases, the usual name of their service, and its plugin.
-const DATABASES: [(&[&str], &str, &str); 3] = [
-    (
-        &["postgres", "postgresql", "postgis", "pgvector"],
-        "db",
-        "postgres",
-    ),
-    (&["mysql", "mariadb"], "db", "mysql"),
-    (&["redis", "valkey"], "cache", "redis"),
-];
+/// The variable with the database of Divio's applications.
+const DIVIO_URL: &str = "DEFAULT_DATABASE_DSN";
+
 /// Keys that have no meaning here, or whose effect is automatic.
 const NEEDLESS: [&str; 17] = [
     "build",
@@ -56,15 +51,15 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     let root = match foreign(&text) {
         Ok((root, _)) => root,
         Err(fault) => {
-            draft.notice(format!(
-                "{file}:{}: {}, so the file is left out",
-                fault.line, fault.message
-            ));
+            let why = format!("{file}:{}: {}", fault.line, fault.message);
+            draft.warn(format!("{why}, so the file is left out"));
+            draft.waiting = Some((Vec::new(), why));
             return;
         }
     };
     // The first version of the format had the services at the top level.
     let services = root.get("services").unwrap_or(&root).entries();
+    add_images(source, (file, services), draft);
     let image = draft
         .processes
         .iter()
@@ -73,22 +68,13 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     for entry in services {
         let (name, service) = (entry.key.as_str(), &*entry.value);
         let why = format!("{file}:{}", entry.place.line);
-        if let Some(built) = service.get("build") {
-            let place = built.text().or_else(|| built.get("context")?.text());
-            let place = place.unwrap_or(".").trim_start_matches("./");
-            if !["", "."].contains(&place) {
-                draft.notice(format!(
-                    "{why}: `{name}` is built from `{place}`: deploy that directory as a separate application"
-                ));
-                continue;
-            }
-        } else {
-            if let Some(image) = service.get("image").and_then(Node::text) {
-                draft.notice(format!(
-                    "{why}: `{name}` ({image}) does not run here{}",
-                    instead_of(image)
-                ));
-            }
+        if service.get("build").is_none() {
+            continue;
+        }
+        if let Some(place) = other_directory(service) {
+            draft.warn(format!(
+                "{why}: `{name}` is built from `{place}`: deploy that directory as a separate application"
+            ));
             continue;
         }
         let volumes = service.get("volumes").map(Node::items).unwrap_or_default();
@@ -141,21 +127,77 @@ pub(super) fn add_waiting_workers(draft: &mut Draft) {
     }
 }
 
-/// The end of a sentence about an image, with the service that replaces it.
-fn instead_of(image: &str) -> String {
-    let name = image
-        .rsplit('/')
-        .next()
-        .and_then(|name| name.split([':', '@']).next());
-    let database = DATABASES
+/// Adds the databases, with the variables by which the project's own services find them, and reports other images.
+fn add_images(source: &Source<'_>, (file, services): (&str, &[Entry]), draft: &mut Draft) {
+    let (built, others): (Vec<&Entry>, Vec<&Entry>) = services
         .iter()
-        .find(|(images, ..)| images.contains(&name.unwrap_or_default()));
-    let advice = database.map(|(_, service, plugin)| {
-        format!(
-            ": `pm service create APP {service} --plugin paasmaker.service.{plugin}` replaces it"
-        )
-    });
-    advice.unwrap_or_default()
+        .partition(|entry| entry.value.get("build").is_some());
+    let own_images: Vec<&str> = built
+        .iter()
+        .filter_map(|entry| entry.value.get("image")?.text())
+        .collect();
+    for entry in others {
+        let Some(image) = entry.value.get("image").and_then(Node::text) else {
+            continue;
+        };
+        let (name, why) = (&entry.key, format!("{file}:{}", entry.place.line));
+        let product = image
+            .rsplit('/')
+            .next()
+            .and_then(|name| name.split([':', '@']).next())
+            .unwrap_or_default();
+        let Some(plugin) = Database::plugin_of(product) else {
+            let text = format!("{why}: `{name}` ({image}) does not run here");
+            // The image of the project itself is replaced by its source.
+            if own_images.contains(&image) || draft.name.eq_ignore_ascii_case(product) {
+                draft.notice(text);
+            } else {
+                draft.warn(text);
+            }
+            continue;
+        };
+        let mut database = Database {
+            is_used: false,
+            ..Database::new(name, plugin, &why)
+        };
+        for own in built
+            .iter()
+            .filter(|entry| other_directory(&entry.value).is_none())
+        {
+            database.adopt(&variables(own.value.get("environment")));
+        }
+        if database
+            .env
+            .values()
+            .filter(|template| *template == "{url}" || template.contains("://"))
+            .count()
+            > 1
+        {
+            draft.warn(format!("{why}: all URLs of `{name}` lead to one database, even if they named several: clearing one clears all"));
+        }
+        if plugin == POSTGRES
+            && source
+                .text(".env-local")
+                .is_some_and(|text| text.contains(DIVIO_URL))
+        {
+            database.set(DIVIO_URL, "{url}");
+            database.is_used = true;
+        }
+        if ["postgis", "pgvector"].contains(&product) {
+            draft.warn(format!("{why}: `{name}` needs an extension: run `pm init`, and list it under `extensions` of the service"));
+        }
+        draft.databases.push(database);
+    }
+}
+
+/// The directory that a service is built from, unless that is the project's own.
+fn other_directory(service: &Node) -> Option<&str> {
+    let built = service.get("build")?;
+    let place = built
+        .text()
+        .or_else(|| built.get("context")?.text())?
+        .trim_start_matches("./");
+    (!["", "."].contains(&place)).then_some(place)
 }
 
 fn is_public(service: &Node) -> bool {
@@ -174,7 +216,7 @@ fn add_service(
         .map(|node| with_port(&command(node), &port).0);
     let named = named.map(Program::Shell);
     let Some(program) = named.or_else(|| Some(image?.program.clone())) else {
-        draft.notice(format!("{why}: `{name}` has no command, and is left out"));
+        draft.warn(format!("{why}: `{name}` has no command, and is left out"));
         return;
     };
     let mut process = Process::new(name, program, why);
@@ -184,8 +226,8 @@ fn add_service(
             Some(value) if !value.contains('$') => {
                 process.env.insert(name, value);
             }
-            _ => draft.notice(format!(
-                "{why}: `{name}` comes from the developer's environment: set it with `pm env set APP {name}`"
+            _ if draft.databases.iter().any(|database| database.env.contains_key(&name)) => {}
+            _ => draft.warn(format!( "{why}: `{name}` comes from the developer's environment: set it with `pm env set APP {name}`"
             )),
         }
     }

@@ -97,6 +97,17 @@ pub(super) fn add_command(source: &Source<'_>, draft: &mut Draft) {
     let instructions = read(&source.text(FILE).unwrap_or_default());
     let stage = instructions.rsplit(|one| one.name == "FROM").next();
     if let Some(command) = stage.and_then(last) {
+        let program = command.rest.split_whitespace().next().unwrap_or_default();
+        if program.starts_with('/')
+            && !["/bin/", "/usr/bin/", "/app/"]
+                .iter()
+                .any(|known| program.starts_with(known))
+        {
+            draft.refuse(format!(
+                "{FILE}:{}: `{program}` exists only in the image: write a Procfile with a line such as `web: COMMAND`",
+                command.line
+            ));
+        }
         let port = instructions
             .iter()
             .rfind(|one| one.name == "EXPOSE")

@@ -74,7 +74,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> Result<Option<&'sta
     build::add(&services, source, draft);
     for service in &services {
         if let ServiceKind::Data(kind) = service.kind {
-            data::tell(service, kind, draft);
+            data::add(service, kind, draft);
         } else {
             run::add(service, source, draft);
         }

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::DetectedProject;
+use super::database::{self, Database};
 use crate::keep::KeptPath;
-use crate::manifest::{runtime, variable_name};
+use crate::manifest::{runtime, service, variable_name};
 
 /// The draft.
 #[derive(Debug)]
@@ -22,12 +23,16 @@ pub(super) struct Draft {
     pub(super) release: Vec<Command>,
     /// The processes.
     pub(super) processes: Vec<Process>,
+    /// The databases.
+    pub(super) databases: Vec<Database>,
     /// Variables for all processes.
     pub(super) env: BTreeMap<String, String>,
     /// Workers that must not run unless a process for requests is found too, and the reason why that is missing.
     pub(super) waiting: Option<(Vec<Process>, String)>,
     /// Why the project cannot be deployed as it is.
     pub(super) refusal: Option<String>,
+    /// Notices about something that the application probably cannot run without.
+    warnings: Vec<String>,
     notices: Vec<String>,
 }
 
@@ -153,9 +158,11 @@ impl Draft {
             prepare: Vec::new(),
             release: Vec::new(),
             processes: Vec::new(),
+            databases: Vec::new(),
             env: BTreeMap::new(),
             waiting: None,
             refusal: None,
+            warnings: Vec::new(),
             notices: Vec::new(),
         }
     }
@@ -166,6 +173,13 @@ impl Draft {
         let text = text.into();
         if !self.notices.contains(&text) {
             self.notices.push(text);
+        }
+    }
+
+    /// Adds a notice about something that the application probably cannot run without. These are printed first.
+    pub(super) fn warn(&mut self, text: String) {
+        if !self.warnings.contains(&text) {
+            self.warnings.push(text);
         }
     }
 
@@ -216,6 +230,7 @@ impl Draft {
 
     /// Writes the manifest.
     pub(super) fn finish(mut self) -> DetectedProject {
+        database::settle(&mut self);
         let processes = self.processes.iter_mut().map(|process| &mut process.env);
         let mut refused = Vec::new();
         for env in processes.chain([&mut self.env]) {
@@ -241,7 +256,7 @@ impl Draft {
                 sleeping.join(" ")
             ));
         }
-        let notices = self.notices.iter();
+        let notices = self.warnings.iter().chain(&self.notices);
         DetectedProject {
             reasons: self.reasons(),
             notices: notices
@@ -272,6 +287,13 @@ impl Draft {
                 Program::Files(root) => format!("{why}: the files in `{root}` are served"),
                 Program::Pages(root) => format!("{why}: PHP serves the pages in `{root}`"),
             });
+        }
+        for Database {
+            name, plugin, why, ..
+        } in &self.databases
+        {
+            let title = service::database(plugin).map_or("", |database| database.title);
+            reasons.push(format!("{why}: `{name}` is a {title}"));
         }
         for (path, why) in &self.keep {
             reasons.push(format!("{why}: the application stores data in `{path}`"));

@@ -1,5 +1,7 @@
 //! PHP: Composer's packages, and the directory with the public pages.
 
+mod wordpress;
+
 use serde_json::Value;
 
 use super::Source;
@@ -16,13 +18,18 @@ const VERSION: VersionSource = VersionSource {
     numbers: 2,
 };
 /// The public directories of frameworks, the most specific first.
-const ROOTS: [(&str, &str); 5] = [
+const ROOTS: [(&str, &str); 6] = [
     ("public/index.php", "public"),
     ("web/index.php", "web"),
     ("webroot/index.php", "webroot"),
     ("htdocs/index.php", "htdocs"),
+    // FreshRSS.
+    ("p/i/index.php", "p"),
     ("index.php", "."),
 ];
+
+/// The most files of a project whose only page is its program: room for a licence and a style sheet.
+const SINGLE_PAGE_FILES_MAX: usize = 3;
 
 /// Debian's packages that have other names than their extensions.
 const PACKAGES: [(&str, &[&str]); 4] = [
@@ -78,7 +85,8 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let has_packages =
         !is_ignored && (source.read)("vendor/autoload.php").is_some() && !source.has(".pmignore");
     if composer.get("require").is_some() && has_packages {
-        draft.prepare("! type -P composer || composer install --no-dev --no-interaction --no-progress --optimize-autoloader", "vendor/autoload.php");
+        // Without these lists, Composer would replace all packages.
+        draft.prepare("[ ! -e composer.lock ] || [ ! -e vendor/composer/installed.json ] || ! type -P composer || composer install --no-dev --no-interaction --no-progress --optimize-autoloader", "vendor/autoload.php");
     } else if composer.get("require").is_some() {
         draft.require("composer", "apt install composer", FILE);
         let install = "composer install --no-dev --no-interaction --no-progress --no-scripts";
@@ -100,7 +108,31 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     if let Some((file, root)) = root {
         draft.serve(Program::Pages(root.to_owned()), file);
     }
+    wordpress::add(source, draft);
     true
+}
+
+/// Adds a project that consists of one page, such as Adminer.
+pub(super) fn add_single_page(source: &Source<'_>, draft: &mut Draft) {
+    let mut pages = source.paths.iter().filter(|path| {
+        path.rsplit_once('.')
+            .is_some_and(|(_, ending)| ending == "php")
+    });
+    let is_all = |page: &String| source.paths.len() <= SINGLE_PAGE_FILES_MAX && !page.contains('/');
+    let (Some(page), None) = (
+        pages
+            .next()
+            .filter(|page| is_all(page) && draft.lacks_processes()),
+        pages.next(),
+    ) else {
+        return;
+    };
+    draft.language = Some(VERSION.language(source, draft, None, page));
+    draft.prepare(
+        format!("cp -- {} index.php", crate::launch::quoted(page)),
+        page,
+    );
+    draft.serve(Program::Pages(".".to_owned()), page);
 }
 
 /// Makes the build stop at once if PHP lacks extensions, and name their packages on Debian and Ubuntu.
@@ -113,6 +145,7 @@ fn check_extensions(source: &Source<'_>, draft: &mut Draft, composer: &Value) {
         .flat_map(|all| all.keys());
     let names = required
         .filter_map(|name| name.strip_prefix("ext-"))
+        .chain(wordpress::extension(source))
         .filter(|name| {
             let is_replaced = lock.contains(&format!("polyfill-{name}"))
                 || composer
@@ -141,7 +174,11 @@ fn check_extensions(source: &Source<'_>, draft: &mut Draft, composer: &Value) {
         let advice = "echo 'PHP lacks extensions on this node: it needs apt install' $missing >&2";
         draft.prepare(
             format!("missing=$({find}); [ -z \"$missing\" ] || {{ {advice}; exit 1; }}"),
-            FILE,
+            if source.has(FILE) {
+                FILE
+            } else {
+                wordpress::SAMPLE
+            },
         );
     }
 }

@@ -78,8 +78,25 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
             "{path} checks `DYNO`, which only Heroku sets: for the same behavior as there, such as redirects to HTTPS, run `pm env set APP DYNO=web.1`"
         ));
     }
+    if let Some(path) = settings_with(source, "DB_HOST")
+        && settings_with(source, "DATABASE_URL").is_none()
+        && draft
+            .databases
+            .iter()
+            .all(|database| !database.env.contains_key("DB_HOST"))
+    {
+        draft.notice(format!(
+            "{path} reads DB_HOST, not DATABASE_URL: to use a database of the cluster, run `pm init`, and give its service `env: {{DB_HOST: \"{{hostname}}\", …}}`"
+        ));
+    }
     if source.has("manage.py") && settings_with(source, "STATIC_ROOT").is_some() {
         draft.prepare("python manage.py collectstatic --noinput", "manage.py");
+    }
+    if let Some(path) = settings_with(source, "COMPRESS_OFFLINE = True")
+        .filter(|_| source.has("manage.py") && !source.has("bin/post_compile"))
+    {
+        // These may be settings that production does not use.
+        draft.prepare("python manage.py compress --force || echo 'could not compress: pages that need that will fail'", path);
     }
     if source.has("bin/post_compile") {
         draft.prepare("bash bin/post_compile", "bin/post_compile");

@@ -1,5 +1,6 @@
 //! `thirty.ini`: an application of 30loops, with its source in `/app/current`, next to its packages and variables.
 
+use super::database::Database;
 use super::dotcloud::move_source;
 use super::draft::{Command, Draft, Language, Process, Program};
 use super::ini::{self, Entry};
@@ -110,8 +111,7 @@ impl Configuration {
                     .split([',', ' '])
                     .filter(|name| !name.is_empty())
                 {
-                    draft.notice(format!(
-                        "{place}: `{package}` must be installed on the nodes: ask their administrator to run `apt-get install {package}`"
+                    draft.warn(format!( "{place}: `{package}` must be installed on the nodes: ask their administrator to run `apt-get install {package}`"
                     ));
                 }
             } else if entry.is("environment", "python_version") {
@@ -120,9 +120,9 @@ impl Configuration {
                     entry.value
                 ));
             } else if entry.is("django", "inject_db") {
-                draft.notice(format!(
-                    "{place}: no database is written into the settings: read DATABASE_URL there, and set it with `pm env set APP DATABASE_URL`"
-                ));
+                if !entry.value.trim().eq_ignore_ascii_case("false") {
+                    add_database(&place, draft);
+                }
             } else if !KEYS.iter().any(|(section, name)| {
                 entry.section == *section && (name.is_empty() || entry.is(section, name))
             }) {
@@ -312,6 +312,18 @@ impl Configuration {
             draft.keep("media", FILE);
         }
     }
+}
+
+/// Adds a PostgreSQL with the variables of 30loops.
+fn add_database(place: &str, draft: &mut Draft) {
+    let mut database = Database::new("db", crate::manifest::service::POSTGRES, place);
+    database.set_parts("DB_", &["NAME", "USER", "PASSWORD"]);
+    database.set_parts("DATABASE_", &["NAME", "USER", "USERNAME", "PASSWORD"]);
+    database.set("POSTGRES_URL", "{url}");
+    draft.databases.push(database);
+    draft.warn(format!(
+        "{place}: no database is written into the settings: read DATABASE_URL there"
+    ));
 }
 
 /// Finds the application of any Django project by its settings.

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use self::range::Tilde;
 use super::Source;
 use super::draft::{Draft, Language};
+use crate::fetched_language::FetchableLanguage;
 use crate::manifest::runtime;
 
 /// Where to look for a language's version, in addition to the files that all languages share.
@@ -105,12 +106,42 @@ impl VersionSource {
                 return Language::new(self.plugin, version, file);
             }
         }
+        if let Some(version) = self.fetchable(source, first) {
+            return Language::new(self.plugin, version, first_file);
+        }
         let wanted = single(first, self.numbers).unwrap_or_else(|| runtime::LATEST.to_owned());
         let has = if has.is_empty() { "none" } else { &has };
         draft.refuse(format!(
             "{first_file} asks for {name} `{first}`, but the nodes have {has}: run `mise install {name}@{wanted}` there as the agent's user, and restart the agent"
         ));
         Language::latest(self.plugin, why)
+    }
+
+    /// The newest version that a range names and allows, if the cluster's builds can fetch it.
+    fn fetchable(&self, source: &Source<'_>, asked: &str) -> Option<String> {
+        let words = asked.split(|one: char| !one.is_ascii_digit() && one != '.');
+        let named = words.map(|word| {
+            range::numbers(word)
+                .into_iter()
+                .take(self.numbers)
+                .collect::<Vec<u32>>()
+        });
+        // A download has the newest patch release.
+        let allowed = named.filter(|version| {
+            range::allows(
+                asked,
+                Tilde::SameMinor,
+                &[version.as_slice(), &[u32::MAX; 2]].concat(),
+            )
+        });
+        let version = single(asked, self.numbers).filter(|_| !asked.contains(['<', '>', '^']));
+        let version = version.or_else(|| allowed.max().map(|version| dotted(&version)))?;
+        let tool = FetchableLanguage::of(self.plugin, &version)?.fetched_with;
+        source
+            .runtimes
+            .iter()
+            .any(|runtime| runtime.plugin == tool)
+            .then_some(version)
     }
 
     /// The newest of the `installed` versions that is allowed, as short as possible, so that updates count too. Failing

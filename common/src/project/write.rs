@@ -3,16 +3,22 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
+use super::database::Database;
 use super::draft::{Command, Cron, Draft, Language, Process, Program};
 use crate::manifest::runtime;
 
 /// The beginning of the line with the kept paths.
 const KEEP: &str = "  keep: [";
 
-/// A concluded manifest without its kept paths. Only the cluster knows whether the application needs them.
+/// The key of the services, which come last.
+pub const SERVICES_KEY: &str = "services";
+
+/// A concluded manifest without its kept paths and services. Only the cluster knows whether the application needs them.
 #[must_use]
-pub fn without_keep(manifest: &str) -> String {
-    let lines = manifest.split_inclusive('\n');
+pub fn without_suggestions(manifest: &str) -> String {
+    let lines = manifest
+        .split_inclusive('\n')
+        .take_while(|line| !line.starts_with(SERVICES_KEY));
     lines.filter(|line| !line.starts_with(KEEP)).collect()
 }
 
@@ -22,6 +28,7 @@ pub(super) fn manifest(draft: &Draft) -> String {
     // Writing to a string cannot fail.
     application(&mut text, draft)
         .and_then(|()| instances(&mut text, draft))
+        .and_then(|()| services(&mut text, draft))
         .unwrap_or_default();
     text
 }
@@ -101,6 +108,31 @@ fn instances(text: &mut String, draft: &Draft) -> fmt::Result {
                 quoted(runspec)
             )?;
         }
+    }
+    Ok(())
+}
+
+fn services(text: &mut String, draft: &Draft) -> fmt::Result {
+    if !draft.databases.is_empty() {
+        writeln!(
+            text,
+            "{SERVICES_KEY}:   # their variables replace those with the same names above"
+        )?;
+    }
+    for Database {
+        name,
+        plugin,
+        env,
+        why,
+        ..
+    } in &draft.databases
+    {
+        writeln!(
+            text,
+            "  - name: {}   # {why}\n    plugin: {plugin}",
+            quoted(name)
+        )?;
+        variables(text, "    ", env)?;
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use common::application::VersionSpec;
 use common::manifest::{self, Fault};
-use common::project::without_keep;
+use common::project::without_suggestions;
 
 use crate::projects::taken;
 
@@ -87,7 +87,27 @@ fn django_keeps_its_sqlite_database_and_its_uploads() {
         let text = taken(&files).unwrap().manifest;
 
         assert_eq!(kept(&manifest::parse(&text).unwrap().spec), expected);
-        let without = manifest::parse(&without_keep(&text)).unwrap().spec;
+        let without = manifest::parse(&without_suggestions(&text)).unwrap().spec;
         assert!(without.keep.is_empty() && without.services.is_empty());
+    }
+}
+
+#[test]
+fn every_database_of_a_python_project_is_kept() {
+    let django = "ENGINE = 'sqlite'\nA = BASE_DIR / 'tasks.sqlite3'\nB = BASE_DIR / 'db.sqlite3'\n";
+    let flask = "URI = 'sqlite:///' + os.path.join(basedir, 'app.db')\n";
+    for (file, text, expected) in [
+        (
+            "shop/settings.py",
+            django,
+            r#"keep: ["tasks.sqlite3", "db.sqlite3"]"#,
+        ),
+        ("config.py", flask, r#"keep: ["app.db"]"#),
+    ] {
+        let files = [("Procfile", "web: x"), ("manage.py", ""), (file, text)];
+
+        let manifest = taken(&files).unwrap().manifest;
+
+        assert!(manifest.contains(expected), "{manifest}");
     }
 }

@@ -76,10 +76,21 @@ impl Cache {
 
     /// Clears the cache if it is too large, which takes a walk through all its files.
     pub(super) fn tidy(&self) -> io::Result<()> {
-        match size(&self.0) > KEPT_BYTES {
-            true => discard(&self.0),
-            false => Ok(()),
+        if size(&self.0) > KEPT_BYTES {
+            discard(&self.0)
+        } else {
+            Ok(())
         }
+    }
+
+    /// Removes what builds have cached. The objects of `git push` stay, because one may be waiting for this build.
+    pub(super) fn clear(&self) -> io::Result<()> {
+        for entry in fs::read_dir(&self.0)?.collect::<io::Result<Vec<_>>>()? {
+            if entry.file_name() != "push" {
+                host::remove_if_present(&entry.path())?;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -1,5 +1,5 @@
 cached() {
-    local directory=$1 files=() key kept
+    local directory=$1 files=() key kept made
     shift
     while [ $# -gt 0 ] && [ "$1" != -- ]; do files+=("$1"); shift; done
     if [ $# -lt 2 ]; then
@@ -10,12 +10,14 @@ cached() {
     # The programs of the runtime stand for its version.
     key=$({
         printf '%s\0' "$directory" "$@"
-        cat -- "${files[@]}" /run/paasmaker/bin/* 2> /dev/null || true
+        cat -- "${files[@]}" /run/paasmaker/bin/* "$HOME"/.runtimes/*/.version 2> /dev/null || true
     } | sha256sum)
     kept="${XDG_CACHE_HOME%/}/kept/${directory//\//,}"
     key="$kept/${key%% *}"
     if [ -e "$key" ]; then
-        echo "$directory is as it was: ${files[*]} did not change"
+        made=$(stat -c %w "$key")
+        made=${made%:*}
+        echo "$directory is as it was: ${files[*]:-its version} did not change (cached ${made#-}; pm deploy --clean renews it)"
         rm -rf "$directory"
         mkdir -p "$(dirname "$directory")"
         cp -a --reflink=auto "$key" "$directory"

@@ -253,6 +253,51 @@ async fn directory_is_made_anew_only_when_its_files_have_changed() {
     assert!(first.1 == second.1 && first.1 != third.1, "{seen:?}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn third_build_says_which_jobs_it_waits_for() {
+    let node = Node::started().await;
+    let builds =
+        [(1, "sleep 600"), (14, "sleep 600"), (17, "echo its turn")].map(|(job, command)| {
+            AssignedBuild {
+                job: JobId(job),
+                ..build(&node, &["echo begun", command])
+            }
+        });
+    let log = |job| {
+        String::from_utf8(
+            node.pacemaker
+                .memory()
+                .logs
+                .get(&JobId(job))
+                .cloned()
+                .unwrap_or_default(),
+        )
+        .unwrap()
+    };
+    node.pacemaker.assign_builds(builds[..2].to_vec());
+    eventually(
+        "two builds run",
+        || (log(1) + &log(14) == "begun\nbegun\n").then_some(()),
+        || log(1),
+    )
+    .await;
+
+    node.pacemaker.assign_builds(builds.to_vec());
+    eventually(
+        "the third waits",
+        || log(17).contains("waiting").then_some(()),
+        || log(17),
+    )
+    .await;
+    node.pacemaker.assign_builds(builds[2..].to_vec());
+
+    succeeds(&node, 17).await;
+    assert_eq!(
+        log(17),
+        "waiting for 2 other builds on its node: jobs 1 and 14\nbegun\nits turn\n"
+    );
+}
+
 fn build(node: &Node, commands: &[&str]) -> AssignedBuild {
     AssignedBuild {
         job: JobId(3),
@@ -270,6 +315,7 @@ fn build(node: &Node, commands: &[&str]) -> AssignedBuild {
         shared_directories: Vec::new(),
         keep: None,
         timeout: Span::seconds(60),
+        is_clean: false,
     }
 }
 

@@ -139,6 +139,7 @@ async fn build(
         shared_directories: Vec::new(),
         keep: None,
         timeout: Span::seconds(60),
+        is_clean: false,
     };
     node.pacemaker.assign_builds(vec![build]);
     let built = || match node.pacemaker.build(JobId(job))? {

@@ -104,6 +104,9 @@ impl Scene {
             revision: None,
             origin: None,
             suggested_keep: Vec::new(),
+            clean: false,
+            unless_unchanged: false,
+            suggested_services: Vec::new(),
         };
         let key = format!(
             "{}{}",

@@ -156,3 +156,35 @@ async fn guesses_tell_nothing_and_become_slow() -> Result<()> {
     dev.passed();
     Ok(())
 }
+
+#[tokio::test]
+async fn only_workspace_needs_no_flag() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    dev.pm(&["workspace", "create", "live"]).await?.success()?;
+    let created = dev
+        .pm(&["token", "create", "ci", "--in", "live"])
+        .await?
+        .success()?
+        .stdout;
+    let token = created
+        .split_whitespace()
+        .next()
+        .context("it prints the token")?;
+    let home = tempfile::tempdir()?;
+    let hello = concat!(env!("CARGO_MANIFEST_DIR"), "/../manifests/hello");
+
+    for arguments in [["deploy", hello], ["restart", "hello"]] {
+        let mut pm = tokio::process::Command::new(pm_program()?);
+        pm.args(arguments).env("XDG_CONFIG_HOME", home.path());
+        let output = pm
+            .env("PM_URL", dev.api()?)
+            .env("PM_TOKEN", token)
+            .output()
+            .await?;
+        assert!(output.status.success(), "{output:?}");
+    }
+
+    assert_eq!(dev.get("web.hello.live.localhost", "/").await?.status, 200);
+    dev.passed();
+    Ok(())
+}

@@ -5,6 +5,8 @@ mod architecture;
 #[cfg(test)]
 mod bad_deployments;
 #[cfg(test)]
+mod builds;
+#[cfg(test)]
 mod certificates;
 #[cfg(test)]
 mod chaos;

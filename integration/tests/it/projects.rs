@@ -6,6 +6,7 @@ use std::path::Path;
 use anyhow::Result;
 use integration::{DevProcess, eventually};
 
+use crate::sources::git;
 use crate::support::body;
 
 const PROCFILE: &str = "\
@@ -183,6 +184,104 @@ async fn applications_of_old_platforms_find_their_directories_again() -> Result<
         page,
         "/app/current/web /app/current/web /app/current/web /app/.venv"
     );
+    dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn database_of_a_compose_file_is_created_only_for_an_application_without_one() -> Result<()> {
+    const COMPOSE: &str = r#"
+services:
+  web:
+    build: .
+    command: echo -n "$QUEUE" > index.html; exec python3 -m http.server 8000
+    ports: ['80:8000']
+    environment: {QUEUE: 'redis://queue'}
+  queue: {image: redis}
+"#;
+    if !Path::new("/usr/bin/redis-server").exists() {
+        eprintln!("SKIPPED: this needs redis-server");
+        return Ok(());
+    }
+    let dev = DevProcess::start().await?;
+    let source = tempfile::tempdir()?;
+    fs::write(source.path().join("compose.yaml"), COMPOSE)?;
+    let directory = source.path().display().to_string();
+    let deploy = async |name: &str| {
+        dev.pm(&["deploy", &directory, "--name", name])
+            .await?
+            .success()
+    };
+    dev.pm(&["env", "set", "blog", "QUEUE=elsewhere"])
+        .await?
+        .success()?;
+
+    let first = deploy("shop").await?.stderr;
+    let url = body(&dev, "shop").await?;
+    let second = deploy("shop").await?.stderr;
+    deploy("blog").await?;
+
+    assert!(
+        first.contains("added the service `queue`") && !second.contains("added"),
+        "{first}{second}"
+    );
+    assert!(url.starts_with("redis://") && url.contains('@'), "{url}");
+    assert_eq!(body(&dev, "shop").await?, url);
+    let services = dev.pm(&["service", "list"]).await?.success()?.stdout;
+    assert!(
+        services.contains("shop") && !services.contains("blog"),
+        "{services}"
+    );
+    dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn gitignore_leaves_out_neither_tracked_files_nor_access_rules() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    let source = tempfile::tempdir()?;
+    for (path, text) in [
+        (".gitignore", ".htaccess\nlib/\n"),
+        (".pmignore", "lib/unwanted.txt\n"),
+        ("index.html", "a page"),
+        ("lib/tracked.txt", ""),
+        ("lib/unwanted.txt", ""),
+        ("lib/local.txt", ""),
+        ("data/.htaccess", "Require all denied\n"),
+        ("data/private.txt", ""),
+    ] {
+        let path = source.path().join(path);
+        fs::create_dir_all(path.with_file_name(""))?;
+        fs::write(path, text)?;
+    }
+    git(source.path(), &["init", "--quiet"]).await?;
+    git(
+        source.path(),
+        &["add", "--force", "lib/tracked.txt", "lib/unwanted.txt"],
+    )
+    .await?;
+
+    dev.pm(&[
+        "deploy",
+        &source.path().display().to_string(),
+        "--name",
+        "wiki",
+    ])
+    .await?
+    .success()?;
+
+    for (path, status) in [
+        ("/lib/tracked.txt", 200),
+        ("/lib/unwanted.txt", 404),
+        ("/lib/local.txt", 404),
+        ("/data/private.txt", 403),
+    ] {
+        assert_eq!(
+            dev.get(&DevProcess::host("wiki"), path).await?.status,
+            status,
+            "{path}"
+        );
+    }
     dev.passed();
     Ok(())
 }

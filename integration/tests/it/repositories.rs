@@ -478,3 +478,53 @@ async fn repository_is_read_by_a_deploy_key() -> Result<()> {
     dev.passed();
     Ok(())
 }
+
+#[tokio::test]
+async fn folder_is_deployed_only_when_it_or_its_manifest_changes() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    let forge = Forge::start(&dev).await?;
+    let work = forge.work();
+    let write = |path: &str, text: &str| fs::write(work.join(path), text);
+    fs::create_dir_all(work.join("back end/site"))?;
+    write("back end/site/index.html", "one")?;
+    write("live.yml", MANIFEST)?;
+    forge.push("main", "elsewhere").await?;
+    connect(
+        &dev,
+        &forge,
+        &["--dir", "back end", "--manifest", "live.yml"],
+    )
+    .await?;
+    assert_eq!(body(&dev, "shop").await?, "one");
+    let fetched = async |subject: &str| {
+        forge.push("main", subject).await?;
+        dev.pm(&["repository", "fetch", "shop"]).await?.success()?;
+        anyhow::Ok(dev.application("shop").await?.versions.len())
+    };
+
+    assert_eq!(fetched("another folder").await?, 1);
+    write("live.yml", &format!("{MANIFEST}    quantity: 2\n"))?;
+    assert_eq!(fetched("the manifest").await?, 2);
+
+    let pm = integration::pm_program()?;
+    let mut remote = Command::new(pm);
+    remote
+        .args(["git", "remote", "shop"])
+        .current_dir(&work)
+        .env("XDG_CONFIG_HOME", dev.config_home());
+    ensure!(remote.output().await?.status.success());
+    write("back end/site/index.html", "two")?;
+    commit(&work, "the folder").await?;
+    let (is_taken, said) = push(&dev, &work, &["-o", "dir=../..", "paasmaker", "main"]).await?;
+    assert!(!is_taken && said.contains("no directory `../..`"), "{said}");
+    let (is_taken, said) = push(&dev, &work, &["paasmaker", "main"]).await?;
+    assert!(is_taken, "{said}");
+    assert_eq!(body(&dev, "shop").await?, "two");
+
+    write("site/index.html", "again")?;
+    commit(&work, "another folder").await?;
+    let (is_taken, said) = push(&dev, &work, &["paasmaker", "main"]).await?;
+    assert!(is_taken && said.contains("Nothing has changed"), "{said}");
+    dev.passed();
+    Ok(())
+}

@@ -392,6 +392,7 @@ fn node(number: u64) -> NodeDescription {
             PluginName::parse(runtime::SHELL).unwrap(),
             vec!["1".to_owned()],
         )]),
+        builds: common::node::BuildCapacity::default(),
     }
 }
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use common::api::applications::{
-    ACT_ON_VERSION, COPY, DELETE, DELETE_WITHOUT_BACKUP, DEPLOY, LIST, RESTART, ROLLBACK, SCALE,
-    VIEW,
+    ACT_ON_VERSION, COPY, DELETE, DELETE_WITHOUT_BACKUP, DEPLOY, LIST, REBUILD, RESTART, ROLLBACK,
+    SCALE, VIEW,
 };
 use common::api::{
     ApplicationFilter, ApplicationView, JobStarted, NoQuery, ScaleRequest, VersionAction,
@@ -39,6 +39,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed(&ROLLBACK, roll_back),
         typed(&RESTART, restart),
         typed(&COPY, deployments::copy),
+        typed(&REBUILD, deployments::rebuild),
         typed(&SCALE, scale),
         typed(&ACT_ON_VERSION, act_on_version),
     ]

@@ -1,11 +1,13 @@
 //! Deployments.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use common::api::applications::{RebuildRequest, SuggestedService};
 use common::api::{CopyRequest, DeployRequest, JobStarted, NoQuery};
-use common::application::{InstanceTypeSpec, Limits, ServiceSpec, VersionSpec};
-use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
-use common::manifest::{MANIFEST_MAX_BYTES, Notice};
+use common::application::{Limits, ServiceSpec, VersionSpec};
+use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
+use common::manifest::{Checked, MANIFEST_MAX_BYTES, Notice};
 use common::protocol::ProtocolVersion;
 use common::rights::UserRole;
 use common::secret::Secret;
@@ -19,8 +21,8 @@ use crate::http::endpoint::Call;
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Key;
 use crate::http::workspaces::odd_outcome;
-use crate::http::{keep, packages};
-use crate::random::random_key;
+use crate::http::{keep, packages, suggested_services};
+
 use crate::repositories::PREVIEW_OF;
 use pacemaker_core::records::people::Scope;
 
@@ -28,7 +30,16 @@ use pacemaker_core::records::people::Scope;
 struct Deployment {
     workspace: WorkspaceStub,
     what: Deployed,
+    options: DeploymentOptions,
+}
+
+/// The options of a deployment, as in [`DeployRequest`].
+#[derive(Default)]
+struct DeploymentOptions {
     promote: bool,
+    clean: bool,
+    unless_unchanged: bool,
+    suggested_services: Vec<SuggestedService>,
 }
 
 /// Deploys an uploaded source.
@@ -46,8 +57,14 @@ pub(crate) async fn create(
             revision: body.revision,
             origin: body.origin,
             suggested_keep: body.suggested_keep,
+            has_fetched_languages: false,
         },
-        promote: body.promote,
+        options: DeploymentOptions {
+            promote: body.promote,
+            clean: body.clean,
+            unless_unchanged: body.unless_unchanged,
+            suggested_services: body.suggested_services,
+        },
     };
     deploy(&api, &call.caller, call.key, order).await
 }
@@ -57,15 +74,7 @@ pub(crate) async fn copy(
     api: Arc<Api>,
     call: Call<ApplicationId, NoQuery, CopyRequest>,
 ) -> ApiResult<JobStarted> {
-    let what = api.replica.read(|state| state.deployed(call.path));
-    let what = what.ok_or_else(|| {
-        Failure::new(
-            StatusCode::CONFLICT,
-            "version_state",
-            "The application has no current version.",
-            "The application has no current version to deploy: promote a version, or deploy a new one first.".to_owned(),
-        )
-    })?;
+    let what = current(&api, call.path)?;
     let workspace = call.body.workspace;
     let (add, name) = api.replica.read(|state| {
         let (_, name) = state.place_in_words(Scope::Application(call.path));
@@ -76,30 +85,82 @@ pub(crate) async fn copy(
             .read(|state| may_deploy(state, &call.caller, &workspace, &name))?;
     }
     for service in add {
-        let key = random_key().ok_or_else(|| {
-            let why = std::io::Error::other("could not generate random bytes");
-            Failure::internal("adding a service", &why)
-        })?;
-        let command = Command::AddService(service).with_key(key);
-        api.propose(command.with_author(call.caller.author()))
-            .await?;
+        suggested_services::add(&api, &call.caller, service).await?;
     }
     let order = Deployment {
         workspace,
         what,
-        promote: true,
+        options: DeploymentOptions {
+            promote: true,
+            ..DeploymentOptions::default()
+        },
     };
     deploy(&api, &call.caller, call.key, order).await
 }
 
-/// Checks the manifest, and proposes the deployment.
-async fn deploy(api: &Api, caller: &Caller, key: Key, order: Deployment) -> ApiResult<JobStarted> {
-    let Deployment {
-        workspace,
-        what,
-        promote,
-    } = order;
-    if what.manifest.len() > MANIFEST_MAX_BYTES {
+/// Builds the source of the current version again.
+pub(crate) async fn rebuild(
+    api: Arc<Api>,
+    call: Call<ApplicationId, NoQuery, RebuildRequest>,
+) -> ApiResult<JobStarted> {
+    let what = current(&api, call.path)?;
+    let (workspace, _) = api
+        .replica
+        .read(|state| state.place_in_words(Scope::Application(call.path)));
+    let RebuildRequest { clean, promote } = call.body;
+    let order = Deployment {
+        workspace: workspace.ok_or_else(|| crate::http::people::no_place(None, Some(call.path)))?,
+        what: Deployed {
+            package: None,
+            ..what
+        },
+        options: DeploymentOptions {
+            promote,
+            clean,
+            ..DeploymentOptions::default()
+        },
+    };
+    deploy(&api, &call.caller, call.key, order).await
+}
+
+fn current(api: &Api, application: ApplicationId) -> ApiResult<Deployed> {
+    api.replica.read(|state| state.deployed(application)).ok_or_else(|| {
+        Failure::new(
+            StatusCode::CONFLICT,
+            "version_state",
+            "The application has no current version.",
+            "The application has no current version to deploy: promote a version, or deploy a new one first.".to_owned(),
+        )
+    })
+}
+
+/// Refuses a source and a manifest that are those of the current version.
+fn check_changed(
+    state: &State,
+    (workspace, name): (&WorkspaceStub, &ApplicationName),
+    what: &Deployed,
+) -> ApiResult<()> {
+    let application = state.deployed_to(workspace, name);
+    // A running job may be about to replace the current version.
+    let current = application
+        .filter(|one| one.job.is_none())
+        .and_then(|one| one.current_version());
+    match current.filter(|one| one.source.digest == what.source && one.manifest == what.manifest) {
+        Some(current) => Err(Failure::new(
+            StatusCode::CONFLICT,
+            "unchanged",
+            "Nothing has changed.",
+            format!(
+                "Version {} has the same files and the same manifest.",
+                current.number
+            ),
+        )),
+        None => Ok(()),
+    }
+}
+
+async fn read_manifest(text: &str) -> ApiResult<Checked> {
+    if text.len() > MANIFEST_MAX_BYTES {
         return Err(Failure::new(
             StatusCode::PAYLOAD_TOO_LARGE,
             "manifest_too_large",
@@ -107,29 +168,60 @@ async fn deploy(api: &Api, caller: &Caller, key: Key, order: Deployment) -> ApiR
             format!("The manifest is too large: at most {MANIFEST_MAX_BYTES} bytes are allowed."),
         ));
     }
-    let text = what.manifest.clone();
+    let text = text.to_owned();
     // A hostile manifest can take long to refuse, and must not delay other requests.
-    let checked = tokio::task::spawn_blocking(move || common::manifest::parse(&text))
+    tokio::task::spawn_blocking(move || common::manifest::parse(&text))
         .await
         .map_err(|error| Failure::internal("reading the manifest", &error))?
-        .map_err(Failure::manifest)?;
+        .map_err(Failure::manifest)
+}
+
+/// Checks the manifest, and proposes the deployment.
+async fn deploy(api: &Api, caller: &Caller, key: Key, order: Deployment) -> ApiResult<JobStarted> {
+    let Deployment {
+        workspace,
+        what,
+        options,
+    } = order;
+    let checked = read_manifest(&what.manifest).await?;
     let name = &checked.spec.application;
     api.replica
         .read(|state| may_deploy(state, caller, &workspace, name))?;
+    if options.unless_unchanged {
+        api.replica
+            .read(|state| check_changed(state, (&workspace, name), &what))?;
+    }
+    api.replica
+        .read(|state| state.check_before_upload(&what.source, &checked.spec))?;
     packages::check_usable(api, caller, &what.source).await?;
     let release = api.replica.read(State::protocol);
     let is_second = release >= ProtocolVersion::SECOND;
     let mut spec = checked.spec;
-    api.replica.read(|state| {
-        let scaled = |one: &&mut InstanceTypeSpec| checked.scaled.contains(&one.name);
-        for instance_type in spec.instance_types.iter_mut().filter(scaled) {
-            let application = (&workspace, &spec.application);
-            let before = state.quantity_of(application, &instance_type.name);
-            instance_type.quantity = before.unwrap_or(instance_type.quantity);
-        }
-    });
+    api.replica
+        .read(|state| keep_quantities(state, &workspace, &mut spec, &checked.scaled));
+    let mut notices = checked.notices;
+    let suggested_paths = keep::SuggestedPaths {
+        paths: &what.suggested_keep,
+        has_database: !options.suggested_services.is_empty() || what.package.is_some(),
+    };
     if is_second {
+        notices.extend(
+            suggested_services::complete(
+                api,
+                caller,
+                (&workspace, &spec),
+                options.suggested_services,
+            )
+            .await?,
+        );
         add_attached(api, &workspace, &mut spec);
+    }
+    if release >= ProtocolVersion::THIRD && (what.package.is_none() || what.has_fetched_languages) {
+        api.replica
+            .read(|state| state.fetch_missing_languages(&mut spec));
+    }
+    if let Some(prepare) = &mut spec.prepare {
+        prepare.is_clean = options.clean;
     }
     let is_preview = api.replica.read(|state| {
         let mut workspaces = state.workspaces().into_iter();
@@ -141,21 +233,37 @@ async fn deploy(api: &Api, caller: &Caller, key: Key, order: Deployment) -> ApiR
             instance_type.hostnames.clear();
         }
     }
-    let mut notices = checked.notices;
-    notices.extend(keep::complete(api, &workspace, &mut spec, &what.suggested_keep).await?);
+    notices.extend(keep::complete(api, &workspace, &mut spec, suggested_paths).await?);
     leave_out_newer(&mut spec, release);
     let command = key.once(Command::Deploy(Deploy {
         workspace,
         spec: Box::new(spec),
         manifest: what.manifest,
         source: what.source,
-        promote,
+        promote: options.promote,
         cron_key: Some(cron_key(is_second)?),
         revision: what.revision.filter(|_| is_second),
         package: what.package.filter(|_| is_second),
         origin: what.origin.filter(|_| release >= ProtocolVersion::THIRD),
     }));
     job_started(&api.propose(command).await?, notices)
+}
+
+/// Gives the `scaled` types the number of instances that they have now.
+fn keep_quantities(
+    state: &State,
+    workspace: &WorkspaceStub,
+    spec: &mut VersionSpec,
+    scaled: &BTreeSet<InstanceTypeName>,
+) {
+    for instance_type in spec
+        .instance_types
+        .iter_mut()
+        .filter(|one| scaled.contains(&one.name))
+    {
+        let before = state.quantity_of((workspace, &spec.application), &instance_type.name);
+        instance_type.quantity = before.unwrap_or(instance_type.quantity);
+    }
 }
 
 /// Removes what some pacemakers do not support yet.

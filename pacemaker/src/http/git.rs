@@ -102,9 +102,20 @@ fn task(
     let token = headers.get(AUTHORIZATION);
     let token = token.and_then(|header| secret_of(header, true));
     let token = token.ok_or_else(|| Failure::unauthenticated("Use a token as the password."))?;
+    let guard = api.replica.read(|state| {
+        let repository = state
+            .deployed_to(&workspace, &application)?
+            .repository
+            .as_ref()?;
+        (!repository.folder.is_default()).then(|| "--folder".to_owned())
+    });
     let arguments = ["git", "answer", application.as_str()];
     Ok(DelegatedTask {
-        arguments: arguments.map(str::to_owned).into(),
+        arguments: arguments
+            .map(str::to_owned)
+            .into_iter()
+            .chain(guard)
+            .collect(),
         secrets: BTreeMap::from([("PM_TOKEN", Secret::new(token))]),
         workspace,
         application,

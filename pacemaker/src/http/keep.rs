@@ -7,7 +7,7 @@ use common::api::keep::{CHANGE, KeepChanged, KeepRequest};
 use common::application::{HOME, ServiceSpec, VersionSpec};
 use common::assignment::DISK_KEPT_BYTES;
 use common::id::{ApplicationId, NodeId, WorkspaceStub};
-use common::keep::{self, KeptPath};
+use common::keep::{self, KeptPath, SQLITE_EXTENSIONS};
 use common::manifest::Notice;
 use common::manifest::service::{self, MYSQL, POSTGRES};
 use common::protocol::ProtocolVersion;
@@ -132,15 +132,22 @@ pub(super) async fn check_move(api: &Api, id: ApplicationId, node: NodeId) -> Ap
     Ok(())
 }
 
+/// The paths with data that `pm` found in a project.
+pub(super) struct SuggestedPaths<'a> {
+    pub(super) paths: &'a [KeptPath],
+    /// True if they go with a database: the project's files name one, or another workspace has both.
+    pub(super) has_database: bool,
+}
+
 /// Adds the paths of `pm keep` to a new version, and the `suggested` ones unless the application is better off without
 /// them. Returns notices about the differences from the current version that its manifest does not show.
 pub(super) async fn complete(
     api: &Api,
     workspace: &WorkspaceStub,
     spec: &mut VersionSpec,
-    suggested: &[KeptPath],
+    suggested: SuggestedPaths<'_>,
 ) -> ApiResult<Vec<Notice>> {
-    let (id, added, current, obstacle) = api.replica.read(|state| {
+    let (id, added, current, mut obstacle) = api.replica.read(|state| {
         let application = state.deployed_to(workspace, &spec.application);
         let current = application.and_then(Application::current_version);
         (
@@ -151,8 +158,21 @@ pub(super) async fn complete(
         )
     });
     // What is kept already stays so: its data would vanish otherwise.
-    let suggested = suggested.iter().cloned();
-    let (known, mut new): (Vec<_>, Vec<_>) = suggested.partition(|path| path.is_in(&current));
+    let (known, mut new): (Vec<_>, Vec<_>) = suggested
+        .paths
+        .iter()
+        .cloned()
+        .partition(|path| path.is_in(&current));
+    let is_new = api.replica.read(|state| state.deployed(id?)).is_none();
+    if is_new && suggested.has_database && obstacle == Some(HAS_DATABASE) {
+        // No user chose this database, so it is no sign that uploads are stored elsewhere. It only replaces SQLite.
+        new.retain(|path| {
+            !SQLITE_EXTENSIONS
+                .iter()
+                .any(|ending| path.to_string().ends_with(ending))
+        });
+        obstacle = None;
+    }
     let kept = spec.keep_also(&[added, known].concat());
     kept.map_err(|error| refusal(&error.to_string()))?;
     if spec.keep.iter().any(|path| !path.is_in(&current)) {
@@ -208,6 +228,7 @@ async fn suggest(
 }
 
 const NOT_UPGRADED: &str = "some nodes run an older `pm`";
+const HAS_DATABASE: &str = "the application has a database";
 
 /// Why an application should not begin to keep paths that no user asked for.
 fn obstacle(
@@ -229,7 +250,7 @@ fn obstacle(
     if state.protocol() < ProtocolVersion::THIRD {
         Some(NOT_UPGRADED)
     } else if spec.services.iter().any(is_database) || application.is_some_and(has_url) {
-        Some("the application has a database")
+        Some(HAS_DATABASE)
     } else if application.is_some_and(|one| state.nodes_of_writers(one).len() > 1) {
         Some("the application runs on several machines")
     } else {

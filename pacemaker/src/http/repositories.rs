@@ -65,6 +65,7 @@ async fn connect(
         url: wanted.url,
         branch: wanted.branch,
         has_previews: wanted.has_previews,
+        folder: wanted.folder,
         secrets: secrets.map_err(|error| Failure::internal("sealing keys", &error))?,
         wanted: std::collections::BTreeMap::new(),
         fetches: Vec::new(),

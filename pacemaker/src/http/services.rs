@@ -318,6 +318,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, ServiceRequest>) -> ApiResul
     } = call.body;
     api.replica
         .read(|state| may_deploy(state, &call.caller, &workspace, &application))?;
+    let plugin = api.replica.read(|state| state.full_plugin_name(plugin));
     let command = Command::AddService(AddService {
         workspace,
         application,

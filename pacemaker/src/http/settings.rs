@@ -87,6 +87,7 @@ async fn change(
     let secrets = known_secrets(&api, workspace, name);
     let set = request.changes.iter().filter(|one| one.value.is_some());
     let set: Vec<VariableName> = set.map(|one| one.name.clone()).collect();
+    let read_by_build = api.replica.read(|state| read_by_build(state, &request));
     let mut changes: BTreeMap<_, command::SettingChanges> = BTreeMap::new();
     for change in request.changes {
         // The next value of a secret is a secret too, until the setting is unset.
@@ -102,17 +103,7 @@ async fn change(
                 ),
                 false => Value::Plain(value.reveal().to_owned()),
             }),
-            Some(_) => {
-                return Err(Failure::new(
-                    StatusCode::UNPROCESSABLE_ENTITY,
-                    "invalid",
-                    "A value is not allowed.",
-                    format!(
-                        "`{}` has more than {VALUE_MAX_BYTES} bytes, or contains NUL, which no variable can have.",
-                        change.name
-                    ),
-                ));
-            }
+            Some(_) => return Err(impossible(&change.name)),
         };
         let own = changes.entry(change.instance_type).or_default();
         own.insert(change.name, value);
@@ -143,7 +134,26 @@ async fn change(
         job,
         is_changed,
         overrides: overrides.unwrap_or_default(),
+        read_by_build: if is_changed {
+            read_by_build
+        } else {
+            Vec::new()
+        },
     })
+}
+
+/// The variables of a change that the current version's build probably read.
+fn read_by_build(state: &State, request: &ChangeSettings) -> Vec<VariableName> {
+    let current = find(state, &request.workspace, &request.application)
+        .and_then(Application::current_version);
+    let for_all = request
+        .changes
+        .iter()
+        .filter(|change| change.instance_type.is_none());
+    let names = for_all.map(|change| change.name.clone());
+    names
+        .filter(|name| current.is_some_and(|version| version.spec.build_reads(name.as_str())))
+        .collect()
 }
 
 /// Finds an application by its workspace and name.
@@ -174,6 +184,17 @@ fn known_secrets(
             .map(|(kind, name, _)| (kind.cloned(), name.clone()))
             .collect()
     })
+}
+
+fn impossible(name: &VariableName) -> Failure {
+    Failure::new(
+        StatusCode::UNPROCESSABLE_ENTITY,
+        "invalid",
+        "A value is not allowed.",
+        format!(
+            "`{name}` has more than {VALUE_MAX_BYTES} bytes, or contains NUL, which no variable can have."
+        ),
+    )
 }
 
 fn is_possible(value: &str) -> bool {

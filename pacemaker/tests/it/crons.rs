@@ -142,6 +142,9 @@ pub(crate) async fn deploy(client: &Client, manifest: &str) -> ApplicationId {
         revision: None,
         origin: None,
         suggested_keep: Vec::new(),
+        clean: false,
+        unless_unchanged: false,
+        suggested_services: Vec::new(),
     };
     let key = Digest::of(manifest.as_bytes()).to_string();
     let started = client.deploy(&request, &key).await.unwrap();

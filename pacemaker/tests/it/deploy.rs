@@ -155,6 +155,9 @@ async fn broken_manifest_is_refused_with_its_faults() {
         revision: None,
         origin: None,
         suggested_keep: Vec::new(),
+        clean: false,
+        unless_unchanged: false,
+        suggested_services: Vec::new(),
     };
     let error = client.deploy(&request, "key-1").await.unwrap_err();
 
@@ -177,6 +180,9 @@ async fn source_that_was_never_uploaded_is_refused() {
         revision: None,
         origin: None,
         suggested_keep: Vec::new(),
+        clean: false,
+        unless_unchanged: false,
+        suggested_services: Vec::new(),
     };
     let error = client.deploy(&request, "key-1").await.unwrap_err();
 
@@ -196,6 +202,9 @@ async fn same_key_deploys_once() {
         revision: None,
         origin: None,
         suggested_keep: Vec::new(),
+        clean: false,
+        unless_unchanged: false,
+        suggested_services: Vec::new(),
     };
 
     let once = client.deploy(&request, "the same key").await.unwrap();
@@ -232,6 +241,9 @@ pub(crate) async fn begin(client: &Client, content: &[u8]) -> common::id::JobId 
         revision: None,
         origin: None,
         suggested_keep: Vec::new(),
+        clean: false,
+        unless_unchanged: false,
+        suggested_services: Vec::new(),
     };
     let key = Digest::of(content).to_string();
     client.deploy(&request, &key).await.unwrap().job

@@ -76,6 +76,7 @@ impl Group {
             tags: BTreeMap::new(),
             zone: None,
             runtimes: BTreeMap::new(),
+            builds: common::node::BuildCapacity::default(),
         };
         let client = self.client_with(NODE);
         let node = eventually("the node is registered", async || {

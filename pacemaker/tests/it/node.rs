@@ -73,6 +73,7 @@ pub(crate) fn description(api: &str) -> NodeDescription {
         runtimes: [runtime::SHELL, runtime::STATIC]
             .map(|name| (PluginName::parse(name).unwrap(), vec!["1".to_owned()]))
             .into(),
+        builds: common::node::BuildCapacity::default(),
     }
 }
 

@@ -297,6 +297,9 @@ async fn who_may_not_read_a_package_has_to_send_all_of_it() {
         revision: None,
         origin: None,
         suggested_keep: Vec::new(),
+        clean: false,
+        unless_unchanged: false,
+        suggested_services: Vec::new(),
     };
     for (client, code) in [(&ci, "not_offered"), (&other, "package_not_found")] {
         let refused = client.deploy(&request, "key").await.unwrap_err();

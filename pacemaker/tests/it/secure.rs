@@ -136,6 +136,7 @@ pub(crate) fn description(key: &str, role: Role, address: &str) -> NodeDescripti
         tags: BTreeMap::new(),
         zone: None,
         runtimes: BTreeMap::new(),
+        builds: common::node::BuildCapacity::default(),
     }
 }
 

@@ -241,6 +241,7 @@ impl Start<'_> {
             tags: BTreeMap::new(),
             zone: None,
             runtimes: heart::runtime::offered(),
+            builds: common::node::BuildCapacity::default(),
         }
     }
 

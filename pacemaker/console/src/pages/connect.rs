@@ -36,6 +36,8 @@ struct RepositoryForm {
     application: String,
     workspace: String,
     branch: String,
+    directory: String,
+    manifest: String,
     user: String,
     password: String,
     private_key: String,
@@ -106,6 +108,11 @@ async fn form_page(
             }
             (below("workspace"))
             label { "Branch" input name="branch" value=(known.branch) placeholder="main branch" autocapitalize="none"; }
+            details open[!known.directory.is_empty() || !known.manifest.is_empty()] {
+                summary { "Repository with several applications" }
+                label { "Directory" input name="directory" value=(known.directory) placeholder="backend" autocapitalize="none"; }
+                label { "Manifest" input name="manifest" value=(known.manifest) placeholder="manifest.yml" autocapitalize="none"; }
+            }
             details {
                 summary { "Private repository" }
                 p .hint { "For HTTPS, enter a username and a token or password. For SSH, enter a private key and the host's line from known_hosts." }
@@ -152,6 +159,10 @@ async fn connect(visitor: Visitor, (): (), new: RepositoryForm) -> PageResult<Fo
         hook_secret: hook_secret(&visitor, existing.as_ref(), &url).await?,
         url,
         branch: filled(&new.branch).map(str::to_owned),
+        folder: common::repository::ProjectFolder {
+            directory: filled(&new.directory).map(str::to_owned),
+            manifest: filled(&new.manifest).map(str::to_owned),
+        },
         has_previews: !new.previews.is_empty(),
         keys: new.keys(),
     };

@@ -74,6 +74,8 @@ pub struct Deployed {
     pub origin: Option<Origin>,
     /// Paths to keep in addition to those of the manifest, unless the application has a database.
     pub suggested_keep: Vec<KeptPath>,
+    /// True if `package` contains versions of languages that its build fetched.
+    pub has_fetched_languages: bool,
 }
 
 impl State {
@@ -90,6 +92,7 @@ impl State {
             revision: version.revision.clone(),
             origin: application.origins.last().cloned(),
             suggested_keep: version.spec.keep.clone(),
+            has_fetched_languages: version.spec.fetched_languages().next().is_some(),
         })
     }
 }

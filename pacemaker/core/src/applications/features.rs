@@ -15,7 +15,7 @@ pub(super) fn needs_of_version(spec: &VersionSpec) -> Option<Feature> {
         home,
         keep,
         logs,
-        prepare: _,
+        prepare,
         release,
         instance_types,
         services,
@@ -37,6 +37,10 @@ pub(super) fn needs_of_version(spec: &VersionSpec) -> Option<Feature> {
     let of_types = instance_types.iter().map(needs_of_instance_type);
     let of_keep = (!keep.is_empty()).then_some(super::keep::KEEP);
     let of_logs = logs.map(|_| Feature::third("`application.logs`"));
+    let is_clean = prepare.as_ref().is_some_and(|prepare| prepare.is_clean);
+    let of_build = (is_clean || spec.fetched_languages().next().is_some()).then_some(
+        Feature::third("clean builds, and fetched versions of languages"),
+    );
     let of_services = services.iter().map(|service| {
         (!service.extensions.is_empty()).then_some(Feature::third("`extensions` of services"))
     });
@@ -44,7 +48,7 @@ pub(super) fn needs_of_version(spec: &VersionSpec) -> Option<Feature> {
         of_types
             .chain(of_services)
             .chain(of_version)
-            .chain([of_keep, of_logs]),
+            .chain([of_keep, of_logs, of_build]),
     )
 }
 

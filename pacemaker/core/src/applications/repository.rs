@@ -78,7 +78,15 @@ pub struct DueFetch {
 
 impl LogCommand for ConnectRepository {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        let has_folder = self
+            .repository
+            .as_ref()
+            .is_some_and(|one| !one.folder.is_default());
+        Some(if has_folder {
+            Feature::third("a folder of a repository")
+        } else {
+            Feature::SECOND
+        })
     }
 
     fn audit(&self, state: &State) -> Option<AuditNote> {
@@ -101,11 +109,16 @@ impl LogCommand for ConnectRepository {
             ));
         };
         if let Some(repository) = &self.repository {
-            let texts = [Some(&repository.url), repository.branch.as_ref()];
+            let texts = [
+                Some(&repository.url),
+                repository.branch.as_ref(),
+                repository.folder.directory.as_ref(),
+                repository.folder.manifest.as_ref(),
+            ];
             let mut texts = texts.into_iter().flatten();
             if texts.any(|text| text.chars().count() > REPOSITORY_TEXT_MAX_CHARACTERS) {
                 let why = format!(
-                    "the URL and the branch can each have at most {REPOSITORY_TEXT_MAX_CHARACTERS} characters"
+                    "the URL, the branch and the paths can each have at most {REPOSITORY_TEXT_MAX_CHARACTERS} characters"
                 );
                 return Err(reject(RejectionCode::LimitExceeded, why));
             }
@@ -294,6 +307,7 @@ impl Repository {
             url: self.url.clone(),
             branch: self.branch.clone(),
             has_previews: self.has_previews,
+            folder: self.folder.clone(),
             application,
             hook,
             waiting: self.wanted.keys().map(|one| source(*one)).collect(),

@@ -125,6 +125,11 @@ impl State {
             services: version.service_credentials(),
             home: version.home(),
             timeout: BUILD_TIMEOUT,
+            // The cache of another node is older than the last build, and may have older packages.
+            is_clean: prepare.is_clean
+                || application
+                    .last_builder
+                    .is_some_and(|last| Some(last) != record.builder),
             is_release: false,
             directories: Vec::new(),
             shared_directories: Vec::new(),
@@ -154,6 +159,7 @@ impl State {
             services: version.service_credentials(),
             home: version.home(),
             timeout: release.timeout,
+            is_clean: false,
             is_release: true,
             directories: application.directories_of(version),
             shared_directories: self.shared_directories(application, version),

@@ -19,6 +19,7 @@ use crate::plan_builder::PlanBuilder;
 use crate::records::applications::Application;
 use crate::records::jobs::JobRecord;
 use crate::records::outcome::{Rejection, stale};
+use crate::state::State;
 use crate::transition::Transition;
 
 /// Plans the next action for an application's build. A silent builder is replaced.
@@ -51,6 +52,28 @@ fn is_building(job: &JobRecord) -> bool {
     )
 }
 
+/// The jobs that a build waits for on its node. Hearts start builds in the order of their arrival.
+pub(super) fn builds_ahead(state: &State, job: JobId, node: NodeId) -> Vec<JobId> {
+    let Some(node) = state.nodes.get(&node) else {
+        return Vec::new();
+    };
+    let builds = node.builds.iter().filter_map(|id| state.jobs.get(id));
+    let builds = builds.filter(|record| record.step() == Some(StepName::Prepare));
+    let mut builds: Vec<_> = builds
+        .map(|record| (record.generation, record.job.id))
+        .collect();
+    builds.sort_unstable();
+    let running = builds
+        .iter()
+        .take(usize::from(node.node.description.builds.at_once));
+    let running: Vec<JobId> = running.map(|(_, id)| *id).collect();
+    if running.contains(&job) {
+        Vec::new()
+    } else {
+        running
+    }
+}
+
 /// The failure of release commands whose node is gone.
 fn interrupted() -> Failure {
     Failure {
@@ -66,7 +89,7 @@ fn assign_release(new_plan: &PlanBuilder<'_>, job: &JobRecord) -> Option<Action>
     let application = state.applications.get(&job.job.application)?;
     let version = application.versions.get(&job.job.version_number)?;
     let spec = version.spec.instance_types.first()?;
-    let nodes = state.builder_nodes(None).filter(|node| {
+    let nodes = state.instance_nodes(None).filter(|node| {
         let sighting = new_plan.sightings.hearts.get(&node.node.id);
         let knows_release =
             sighting.is_some_and(|one| one.report.protocol >= ProtocolVersion::SECOND);
@@ -88,18 +111,24 @@ pub(super) fn can_build(new_plan: &PlanBuilder<'_>, node: NodeId) -> bool {
         .is_some_and(|node| !node.silent.contains(&Role::Heart))
 }
 
-/// Chooses a node whose disk has room: the one with the fewest builds, then the fewest instances, then the lowest ID.
+/// Chooses a node whose disk has room: one that is reserved for builds, then the one with the application's cache, then
+/// the one with the fewest builds, the fewest instances, and the lowest ID.
 fn assign(new_plan: &PlanBuilder<'_>, job: &JobRecord) -> Option<Action> {
     let state = new_plan.state;
     let application = state.applications.get(&job.job.application)?;
     let version = application.versions.get(&job.job.version_number)?;
-    let runtime = version.spec.prepare.as_ref()?.runtime.as_ref();
-    let node = state.builder_nodes(runtime).max_by_key(|node| {
+    let node = state.builder_nodes(&version.spec).max_by_key(|node| {
         let sighting = new_plan.sightings.hearts.get(&node.node.id);
         let has_room = sighting
             .is_none_or(|sighting| sighting.report.load.has_room_for(version.source.size, 1));
         let order = (node.builds.len(), node.instances.len(), node.node.id);
-        (has_room, Reverse(order))
+        let has_cache = application.last_builder == Some(node.node.id);
+        (
+            has_room,
+            node.node.description.builds.is_reserved,
+            has_cache,
+            Reverse(order),
+        )
     })?;
     Some(Action::AssignBuild {
         job: job.job.id,
@@ -150,7 +179,7 @@ impl Transition<'_> {
             .state
             .nodes
             .get(&node)
-            .is_some_and(|node| node.takes_instances())
+            .is_some_and(|node| node.takes_work())
         {
             return Err(stale(format!("node {node} cannot build")));
         }
@@ -196,6 +225,12 @@ impl Transition<'_> {
                 version.package = Some(package);
                 version.state = VersionState::Prepared;
             }
+        }
+        if !is_release
+            && self.state.protocol >= ProtocolVersion::THIRD
+            && let Some(application) = self.application(application)
+        {
+            application.last_builder = Some(node);
         }
         Ok(())
     }

@@ -165,6 +165,7 @@ impl State {
                 command: command.map(|Sealed(text)| Secret::new(text.clone())),
                 limits: spec.limits,
             }),
+            is_clean: false,
         })
     }
 }

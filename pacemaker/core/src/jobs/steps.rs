@@ -323,6 +323,7 @@ mod tests {
             runtime: None,
             scripts: Vec::new(),
             env: BTreeMap::new(),
+            is_clean: false,
         });
         spec.services = vec![ServiceSpec {
             name: ServiceName::parse("db").unwrap(),

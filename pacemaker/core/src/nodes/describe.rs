@@ -24,7 +24,7 @@ pub struct RegisterNode {
 
 impl LogCommand for RegisterNode {
     fn needs(&self) -> Option<Feature> {
-        None
+        needs_of_description(&self.description)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditNote> {
@@ -51,7 +51,7 @@ pub struct DescribeNode {
 
 impl LogCommand for DescribeNode {
     fn needs(&self) -> Option<Feature> {
-        None
+        needs_of_description(&self.description)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditNote> {
@@ -178,6 +178,12 @@ impl Transition<'_> {
             .map(|instance| instance.application)
             .collect()
     }
+}
+
+/// The newest protocol feature that a description uses.
+pub(super) fn needs_of_description(description: &NodeDescription) -> Option<Feature> {
+    (!description.builds.is_default())
+        .then_some(Feature::third("the settings `builds` and `builds_only`"))
 }
 
 /// Checks that a node's description is within the limits of the state.

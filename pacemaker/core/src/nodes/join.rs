@@ -112,7 +112,7 @@ pub struct JoinNode {
 
 impl LogCommand for JoinNode {
     fn needs(&self) -> Option<Feature> {
-        None
+        super::describe::needs_of_description(&self.description)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditNote> {

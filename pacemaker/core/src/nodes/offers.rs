@@ -4,9 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::runtimes::RuntimeView;
 use common::application::{InstanceTypeSpec, PlacementSpec, RuntimeSpec, VersionSpec};
+use common::digest::Digest;
+use common::fetched_language::{FETCHED, FetchableLanguage};
 use common::id::NodeId;
 use common::manifest::runtime;
 use common::node::{NodeDescription, NodeState, Role};
+use common::protocol::ProtocolVersion;
 
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Rejection, RejectionCode, reject};
@@ -33,9 +36,9 @@ impl State {
     #[must_use]
     pub fn runtimes(&self) -> Vec<RuntimeView> {
         let mut nodes: BTreeMap<(&str, Vec<u64>, &str), u64> = BTreeMap::new();
-        for node in self.builder_nodes(None) {
+        for node in self.instance_nodes(None) {
             for (plugin, versions) in &node.node.description.runtimes {
-                for version in versions {
+                for version in versions.iter().filter(|version| *version != FETCHED) {
                     // Compares numbers, so that 3.9 comes before 3.11.
                     let numbers = version.split('.').filter_map(|part| part.parse().ok());
                     let key = (plugin.as_str(), numbers.collect(), version.as_str());
@@ -54,8 +57,8 @@ impl State {
         views.collect()
     }
 
-    /// Nodes that could build.
-    pub(crate) fn builder_nodes(
+    /// Nodes that take instances, and have this runtime if one is given.
+    pub(crate) fn instance_nodes(
         &self,
         runtime: Option<&RuntimeSpec>,
     ) -> impl Iterator<Item = &NodeRecord> {
@@ -64,6 +67,75 @@ impl State {
                 && runtime.is_none_or(|runtime| offers(&node.node.description, runtime))
         })
     }
+
+    /// Nodes that could build a version.
+    pub(crate) fn builder_nodes(&self, spec: &VersionSpec) -> impl Iterator<Item = &NodeRecord> {
+        let runtime = spec
+            .prepare
+            .as_ref()
+            .and_then(|prepare| prepare.runtime.as_ref());
+        self.nodes.values().filter(move |node| {
+            let description = &node.node.description;
+            node.takes_builds()
+                && runtime.is_none_or(|runtime| offers(description, runtime))
+                && spec
+                    .fetched_languages()
+                    .all(|language| can_fetch(description, language))
+        })
+    }
+
+    /// Refuses a version whose runtimes the cluster lacks, if its source has not been uploaded yet.
+    ///
+    /// # Errors
+    /// The same that its deployment would have after the upload.
+    pub fn check_before_upload(
+        &self,
+        source: &Digest,
+        spec: &VersionSpec,
+    ) -> Result<(), Rejection> {
+        if self.has_package(source) {
+            return Ok(());
+        }
+        let mut spec = spec.clone();
+        if self.protocol >= ProtocolVersion::THIRD {
+            self.fetch_missing_languages(&mut spec);
+        }
+        check_offered(self, &spec)
+    }
+
+    /// Makes the build fetch the versions of languages that no node has, where that is possible.
+    pub fn fetch_missing_languages(&self, spec: &mut VersionSpec) {
+        let of_types = spec.instance_types.iter().map(|one| &one.runtime);
+        let of_types =
+            of_types.filter(|runtime| self.instance_nodes(Some(runtime)).next().is_none());
+        let builders = || {
+            self.nodes
+                .values()
+                .filter(|node| node.takes_builds())
+                .map(|node| &node.node.description)
+        };
+        let of_build = spec.prepare.iter().flat_map(|prepare| &prepare.runtime);
+        let of_build = of_build.filter(|runtime| !builders().any(|node| offers(node, runtime)));
+        let missing: Vec<RuntimeSpec> = of_types.chain(of_build).cloned().collect();
+        for runtime in missing {
+            if let Some(language) = FetchableLanguage::of(runtime.plugin.as_str(), &runtime.version)
+                && builders().any(|node| can_fetch(node, language))
+            {
+                spec.fetch(language, &runtime.version);
+            }
+        }
+    }
+}
+
+/// True if the node's agent can fetch a language, and the node has the package manager for it.
+fn can_fetch(description: &NodeDescription, language: &FetchableLanguage) -> bool {
+    let has = |plugin: &str, version: &str| {
+        let mut runtimes = description.runtimes.iter();
+        runtimes.any(|(name, versions)| {
+            name.as_str() == plugin && versions.iter().any(|one| one == version)
+        })
+    };
+    has(language.plugin, FETCHED) && has(language.fetched_with, runtime::LATEST)
 }
 
 /// True if the node has this version of this runtime.
@@ -114,7 +186,7 @@ pub(crate) fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rej
         }
         let runtime = &instance_type.runtime;
         let subject = format!("instance type `{}`", instance_type.name);
-        if state.builder_nodes(Some(runtime)).next().is_none() {
+        if state.instance_nodes(Some(runtime)).next().is_none() {
             return Err(not_offered(state, &subject, runtime));
         }
         return Err(reject(
@@ -127,19 +199,26 @@ pub(crate) fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rej
             ),
         ));
     }
-    if let Some(prepare) = &spec.prepare {
-        let runtime = prepare.runtime.as_ref();
-        if state.builder_nodes(runtime).next().is_none() {
-            return Err(match runtime {
-                Some(runtime) => not_offered(state, "`prepare`", runtime),
-                None => reject(
-                    RejectionCode::NotOffered,
-                    format!("no node can run the prepare commands: {}", no_heart(state)),
-                ),
-            });
-        }
+    let Some(prepare) = &spec.prepare else {
+        return Ok(());
+    };
+    if state.builder_nodes(spec).next().is_some() {
+        return Ok(());
     }
-    Ok(())
+    let why = match &prepare.runtime {
+        Some(runtime) if state.instance_nodes(Some(runtime)).next().is_none() => {
+            return Err(not_offered(state, "`prepare`", runtime));
+        }
+        _ if state.instance_nodes(None).next().is_some() => {
+            "the nodes with its language have `builds: 0`, or are unavailable (`pm node list`)"
+                .to_owned()
+        }
+        _ => no_heart(state),
+    };
+    Err(reject(
+        RejectionCode::NotOffered,
+        format!("no node can run the prepare commands: {why}"),
+    ))
 }
 
 /// The tags and the zone that a node must have.
@@ -156,7 +235,15 @@ fn no_heart(state: &State) -> String {
         node.node.state == NodeState::Draining && node.node.description.roles.contains(&Role::Heart)
     });
     draining.map_or_else(
-        || "no node runs a heart: start one".to_owned(),
+        || {
+            let has_builders = state.nodes.values().any(NodeRecord::takes_builds);
+            let but = if has_builders {
+                " without `builds_only`"
+            } else {
+                ""
+            };
+            format!("no node runs a heart{but}: start one")
+        },
         |node| {
             let id = node.node.id;
             format!("node {id} is being drained: `pm node undrain {id}` makes it available again")
@@ -199,12 +286,14 @@ fn not_offered(state: &State, subject: &str, runtime: &RuntimeSpec) -> Rejection
 /// Every runtime that an active heart offers, with its versions.
 pub(crate) fn offered(state: &State) -> BTreeMap<String, BTreeSet<String>> {
     let mut offered: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for node in state.builder_nodes(None) {
+    for node in state.instance_nodes(None) {
         for (plugin, versions) in &node.node.description.runtimes {
-            offered
-                .entry(plugin.to_string())
-                .or_default()
-                .extend(versions.iter().cloned());
+            for version in versions.iter().filter(|version| *version != FETCHED) {
+                offered
+                    .entry(plugin.to_string())
+                    .or_default()
+                    .insert(version.clone());
+            }
         }
     }
     offered

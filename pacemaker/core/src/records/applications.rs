@@ -102,6 +102,9 @@ pub struct Application {
     /// The repository that it is deployed from after each push.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repository: Option<Box<Repository>>,
+    /// The node of its last successful build, which has the newest cache.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_builder: Option<NodeId>,
     /// The service that it is the managed server of, if it is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub serves: Option<ServiceReference>,
@@ -273,6 +276,7 @@ impl Application {
             lost: BTreeMap::new(),
             settings: Settings::default(),
             repository: None,
+            last_builder: None,
             serves: None,
             upgrade: None,
             old_data: Vec::new(),

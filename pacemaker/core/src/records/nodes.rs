@@ -61,9 +61,21 @@ impl NodeRecord {
         self.node.description.roles.contains(&role)
     }
 
-    /// True if the node may get new instances and builds.
+    /// True if the node may get new instances.
     #[must_use]
     pub fn takes_instances(&self) -> bool {
+        self.takes_work() && !self.node.description.builds.is_reserved
+    }
+
+    /// True if the node may get new builds.
+    #[must_use]
+    pub fn takes_builds(&self) -> bool {
+        self.takes_work() && self.node.description.builds.at_once > 0
+    }
+
+    /// True if the node has a live heart, and is not being drained.
+    #[must_use]
+    pub fn takes_work(&self) -> bool {
         self.has_role(Role::Heart)
             && !self.silent.contains(&Role::Heart)
             && !self.is_draining

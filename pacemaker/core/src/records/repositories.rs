@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use common::forge::Forge;
 use common::id::Generation;
-use common::repository::Fetched;
+use common::repository::{Fetched, ProjectFolder};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +22,9 @@ pub struct Repository {
     pub branch: Option<String>,
     /// True if pull requests are also deployed.
     pub has_previews: bool,
+    /// The place of the application in the repository.
+    #[serde(default, skip_serializing_if = "ProjectFolder::is_default")]
+    pub folder: ProjectFolder,
     /// The credentials for the repository, and the key that signs its webhooks.
     pub secrets: Sealed,
     /// The pending fetches, by [`BRANCH`] or pull request.

@@ -157,8 +157,22 @@ impl State {
         services.try_for_each(|service| self.check_service(workspace, application, service))
     }
 
+    /// Completes a short name such as `postgres`, unless an offer has that name.
+    #[must_use]
+    pub fn full_plugin_name(&self, plugin: PluginName) -> PluginName {
+        let mut names = service::names();
+        let full =
+            names.find(|name| name.strip_prefix("paasmaker.service.") == Some(plugin.as_str()));
+        let full = full.filter(|_| !self.offers.contains_key(&plugin));
+        full.and_then(|name| PluginName::parse(name).ok())
+            .unwrap_or(plugin)
+    }
+
     /// Refuses a service that is not offered in its workspace.
-    pub(super) fn check_service(
+    ///
+    /// # Errors
+    /// Says what the cluster offers instead.
+    pub fn check_service(
         &self,
         workspace: &WorkspaceStub,
         application: Option<&Application>,

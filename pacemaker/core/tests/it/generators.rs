@@ -107,6 +107,7 @@ pub(crate) fn with_prepare(spec: VersionSpec) -> VersionSpec {
                 commands: vec!["make".to_owned()],
             }],
             env: BTreeMap::new(),
+            is_clean: false,
         }),
         ..spec
     }
@@ -130,6 +131,7 @@ pub(crate) fn node(number: u64, roles: &[Role]) -> NodeDescription {
         } else {
             BTreeMap::new()
         },
+        builds: common::node::BuildCapacity::default(),
     }
 }
 

@@ -3,6 +3,7 @@
 mod archives;
 mod backups;
 mod buckets;
+mod builds;
 mod certificates;
 mod deletion;
 mod deployments;

@@ -165,6 +165,7 @@ impl Processes {
             tags: BTreeMap::new(),
             zone: None,
             runtimes: BTreeMap::new(),
+            builds: common::node::BuildCapacity::default(),
         };
         let client = node_client(&self.urls());
         eventually("the node is registered", async || {

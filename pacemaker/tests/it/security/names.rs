@@ -172,6 +172,9 @@ async fn deploy(client: &Client, workspace: &str, name: &str) -> ApplicationId {
         revision: None,
         origin: None,
         suggested_keep: Vec::new(),
+        clean: false,
+        unless_unchanged: false,
+        suggested_services: Vec::new(),
     };
     let started = client.deploy(&request, name).await.unwrap();
     finished(client, started.job).await;

@@ -190,6 +190,7 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("post", applications::RESTART.path, User(Developer)),
     ("post", common::api::keep::CHANGE.path, User(Developer)),
     ("post", applications::COPY.path, User(Developer)),
+    ("post", applications::REBUILD.path, User(Developer)),
     ("put", applications::SCALE.path, User(Developer)),
     ("post", applications::ACT_ON_VERSION.path, User(Developer)),
     ("post", runs::RUN.path, User(Developer)),

@@ -2,9 +2,11 @@
 
 use common::api::VersionState;
 use common::application::InstanceTypeSpec;
+use common::job::waiting_for_builds;
 
 use super::{StepContext, StepLogic};
 use crate::instances::{Level, stands};
+use crate::jobs::build::builds_ahead;
 use crate::records::applications::{VersionGoal, VersionTarget};
 use crate::sightings::Sightings;
 use crate::transition::Transition;
@@ -18,7 +20,15 @@ impl StepLogic for Prepare {
     }
 
     fn waits(&self, work: &StepContext<'_>, _: &Sightings) -> Vec<String> {
+        let ahead = work
+            .record
+            .builder
+            .map(|node| builds_ahead(work.state, work.record.job.id, node));
+        let ahead = ahead.unwrap_or_default();
         vec![match work.record.builder {
+            Some(node) if !ahead.is_empty() => {
+                waiting_for_builds(&work.state.node_in_words(node), &ahead)
+            }
             Some(node) => format!(
                 "{} runs the prepare commands; follow them with `pm job follow {}`",
                 work.state.node_in_words(node),

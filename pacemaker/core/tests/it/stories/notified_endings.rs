@@ -93,6 +93,7 @@ fn a_failed_fetch_is_reported_until_the_branch_is_fetched_again() {
     let application = world.deploy_well(&hello(1)).application;
     let channel = subscribe(&mut world, Scope::Cluster);
     let repository = Repository {
+        folder: common::repository::ProjectFolder::default(),
         url: "https://git.test/hello".to_owned(),
         branch: None,
         has_previews: true,

@@ -1,0 +1,97 @@
+//! Finds the reason and the next step in the last output of a failed build.
+
+/// Signs of a missing library in the output of a compiler or an installer, and its Debian package.
+const LIBRARIES: [(&str, &str); 8] = [
+    ("pg_config executable not found", "libpq-dev"),
+    ("libpq-fe.h", "libpq-dev"),
+    ("Python.h: No such file", "python3-dev"),
+    ("ensurepip is not", "python3-venv"),
+    ("curl-config", "libcurl4-openssl-dev"),
+    ("MYSQLCLIENT_CFLAGS", "libmariadb-dev pkg-config"),
+    ("yaml.h", "libyaml-dev"),
+    ("ffi.h: No such file", "libffi-dev"),
+];
+
+/// Parts of the sentences with which our own build commands stop.
+const OWN: [&str; 2] = [" on this node: it needs ", "could not fetch "];
+
+/// The reason for a failure, if the output shows a known one.
+pub(super) fn reason(output: &str) -> Option<String> {
+    // The shim quotes the failed command, which contains the sentence too.
+    let lines = || {
+        output
+            .lines()
+            .map(str::trim)
+            .filter(|line| !line.starts_with("paasmaker:") && !line.contains("echo "))
+    };
+    if let Some(own) = lines().find(|line| line.contains(OWN[0]) || line.starts_with(OWN[1])) {
+        return Some(own.to_owned());
+    }
+    let lacks_version = output.contains("No matching distribution found")
+        || output.contains("requires a different Python");
+    let wanted = output
+        .split("Requires-Python >=")
+        .skip(1)
+        .filter_map(|rest| rest.split([';', ',', ' ', '\n']).next());
+    if let Some(version) = wanted.last().filter(|_| lacks_version) {
+        return Some(format!(
+            "a package may need Python {version}: if the build used an older one, write that version to .python-version"
+        ));
+    }
+    if let Some(package) =
+        lines().find_map(|line| line.split_once("No matching version found for "))
+    {
+        return Some(format!(
+            "the registry does not have {}: check the versions in package.json, and your mirror of the registry",
+            package.1.trim_end_matches('.')
+        ));
+    }
+    let library = LIBRARIES
+        .iter()
+        .find(|(sign, _)| lines().any(|line| line.contains(sign)));
+    if let Some((_, package)) = library {
+        return Some(format!(
+            "this node seems to lack a library: it needs apt install {package}"
+        ));
+    }
+    let old_pin = "a package could not be compiled, which is usual if it is older than this Python: update it, or write an older version to .python-version";
+    (output.contains("Failed to build") && output.contains("pip")).then(|| old_pin.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn known_failures_have_a_reason_and_a_next_step() {
+        let cases = [
+            (
+                "PHP lacks extensions on this node: it needs apt install php-gd\npaasmaker: this command ended",
+                "apt install php-gd",
+            ),
+            (
+                "6.0 Requires-Python >=3.12; 6.1 Requires-Python >=3.12\nERROR: No matching distribution found for Django",
+                "Python 3.12:",
+            ),
+            (
+                "npm error notarget No matching version found for left@9.9.9.",
+                "have left@9.9.9:",
+            ),
+            (
+                "Failed to build greenlet\nthis command failed: pip install",
+                "older than this Python",
+            ),
+            (
+                "Error: pg_config executable not found.",
+                "apt install libpq-dev",
+            ),
+        ];
+        for (output, expected) in cases {
+            assert!(
+                reason(output).is_some_and(|reason| reason.contains(expected)),
+                "{output}"
+            );
+        }
+        assert_eq!(reason("make: *** no rule"), None);
+    }
+}

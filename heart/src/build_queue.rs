@@ -1,0 +1,63 @@
+//! Limits the number of builds at once, and knows which jobs the others wait for.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use common::id::JobId;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+/// The builds of a heart, which start in the order of their arrival.
+#[derive(Debug)]
+pub(crate) struct BuildQueue {
+    permits: Semaphore,
+    running: Mutex<BTreeSet<JobId>>,
+}
+
+/// The right to build, until it is dropped.
+#[derive(Debug)]
+pub(crate) struct BuildTurn<'queue> {
+    queue: &'queue BuildQueue,
+    job: JobId,
+    _permit: SemaphorePermit<'queue>,
+}
+
+impl BuildQueue {
+    /// A queue that runs at least one build: it may have been assigned before the node was excluded from builds.
+    pub(crate) fn new(at_once: u16) -> Self {
+        Self {
+            permits: Semaphore::new(usize::from(at_once.max(1))),
+            running: Mutex::default(),
+        }
+    }
+
+    /// Waits for a job's turn. If that takes time, `on_wait` gets the jobs that are being built.
+    pub(crate) async fn enter<F: Future<Output = ()>>(
+        &self,
+        job: JobId,
+        on_wait: impl FnOnce(Vec<JobId>) -> F,
+    ) -> BuildTurn<'_> {
+        let permit = if let Ok(permit) = self.permits.try_acquire() {
+            permit
+        } else {
+            let others = self.running().iter().copied().collect();
+            let (permit, ()) = tokio::join!(self.permits.acquire(), on_wait(others));
+            permit.expect("the semaphore is never closed")
+        };
+        self.running().insert(job);
+        BuildTurn {
+            queue: self,
+            job,
+            _permit: permit,
+        }
+    }
+
+    fn running(&self) -> MutexGuard<'_, BTreeSet<JobId>> {
+        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for BuildTurn<'_> {
+    fn drop(&mut self) {
+        self.queue.running().remove(&self.job);
+    }
+}

@@ -1,0 +1,144 @@
+//! Databases that the files of a project name, such as a compose file.
+//!
+//! Only an application without a current version gets them. A running one has its data somewhere already, and a new
+//! `DATABASE_URL` would hide it.
+
+use common::api::applications::SuggestedService;
+use common::application::{ServiceSpec, VersionSpec};
+use common::credentials::usual_variables;
+use common::id::WorkspaceStub;
+use common::manifest::{Notice, service};
+use common::project::{SERVICE_VARIABLES_MAX_BYTES, SERVICES_KEY, SERVICES_MAX};
+use common::secret::Hidden;
+use pacemaker_core::State;
+use pacemaker_core::command::{AddService, Command};
+
+use crate::http::Api;
+use crate::http::authentication::Caller;
+use crate::http::error::{ApiResult, Failure};
+use crate::random::random_key;
+
+/// Adds the services that a new application lacks, and says what was decided.
+pub(super) async fn complete(
+    api: &Api,
+    caller: &Caller,
+    (workspace, spec): (&WorkspaceStub, &VersionSpec),
+    suggested: Vec<SuggestedService>,
+) -> ApiResult<Vec<Notice>> {
+    check_size(&suggested)?;
+    let (lacking, is_running) = api.replica.read(|state| {
+        let lacking = suggested
+            .into_iter()
+            .filter(|service| lacks(state, (workspace, spec), service));
+        let application = state.deployed_to(workspace, &spec.application);
+        (
+            lacking.collect::<Vec<_>>(),
+            application.is_some_and(|one| one.current.or(one.previous).is_some()),
+        )
+    });
+    let mut notices = Vec::new();
+    for SuggestedService { name, plugin, env } in lacking {
+        let title = service::database(plugin.as_str())
+            .map_or(plugin.as_str(), |database| database.title)
+            .to_owned();
+        let service = ServiceSpec {
+            name: name.clone(),
+            plugin: plugin.clone(),
+            parameters: Hidden::default(),
+            env: env
+                .into_iter()
+                .map(|(name, template)| (name.to_string(), template))
+                .collect(),
+            extensions: Vec::new(),
+        };
+        let offered = api
+            .replica
+            .read(|state| state.check_service(workspace, None, &service));
+        let message = if is_running {
+            format!(
+                "the project's files name a {title}, which this application does not have: `pm service create {} {name} --plugin {plugin}` adds an empty one",
+                spec.application
+            )
+        } else if let Err(rejection) = offered {
+            format!(
+                "the project needs a {title}, but gets none: {}",
+                rejection.message
+            )
+        } else {
+            let application = spec.application.clone();
+            add(
+                api,
+                caller,
+                AddService {
+                    workspace: workspace.clone(),
+                    application,
+                    service,
+                },
+            )
+            .await?;
+            format!("added the service `{name}`, a {title}")
+        };
+        notices.push(Notice {
+            line: 1,
+            path: SERVICES_KEY.to_owned(),
+            message,
+        });
+    }
+    Ok(notices)
+}
+
+fn check_size(suggested: &[SuggestedService]) -> ApiResult<()> {
+    let variables = suggested.iter().flat_map(|service| &service.env);
+    let bytes: usize = variables
+        .map(|(name, template)| name.as_str().len() + template.len())
+        .sum();
+    if suggested.len() > SERVICES_MAX || bytes > SERVICE_VARIABLES_MAX_BYTES {
+        let why = format!(
+            "At most {SERVICES_MAX} services can be suggested, with {SERVICE_VARIABLES_MAX_BYTES} bytes of variables."
+        );
+        return Err(Failure::bad_request("limit_exceeded", why));
+    }
+    Ok(())
+}
+
+/// True unless the application has a service of this name or kind, or a setting that leads to a database elsewhere.
+fn lacks(
+    state: &State,
+    (workspace, spec): (&WorkspaceStub, &VersionSpec),
+    suggested: &SuggestedService,
+) -> bool {
+    let Some(application) = state.deployed_to(workspace, &spec.application) else {
+        return true;
+    };
+    let plugin = suggested.plugin.as_str();
+    // An attempt that was refused, usually because its package had not been uploaded yet, has added it already.
+    let attached = application.attached.iter();
+    let has_service = attached
+        .filter(|own| application.current.is_some() || SuggestedService::from(*own) != *suggested)
+        .chain(&application.services)
+        .any(|own| {
+            let kind = state.kind_of(application.id, own);
+            let kind = kind.as_ref().unwrap_or(&own.plugin).as_str();
+            own.name == suggested.name
+                || service::server(kind).is_some_and(|server| server.shared == plugin)
+        });
+    let has_setting =
+        application.settings().iter().any(|(_, name, _)| {
+            suggested.env.get(name).is_some_and(|template| {
+                template.contains("{hostname}") || template.contains("{url}")
+            }) || usual_variables(plugin).any(|usual| usual == name.as_str())
+        });
+    !has_service && !has_setting
+}
+
+/// Adds a service before a deployment.
+pub(super) async fn add(api: &Api, caller: &Caller, service: AddService) -> ApiResult<()> {
+    let key = random_key().ok_or_else(|| {
+        let why = std::io::Error::other("could not generate random bytes");
+        Failure::internal("adding a service", &why)
+    })?;
+    let command = Command::AddService(service).with_key(key);
+    api.propose(command.with_author(caller.author()))
+        .await
+        .map(drop)
+}
