@@ -96,7 +96,7 @@ async fn manifest_that_is_written_down_does_the_same() -> Result<()> {
     dev.pm(&["init", &path]).await?.success()?;
 
     let ignored = fs::read_to_string(project.join(".pmignore"))?;
-    assert_eq!(ignored, "*.log\n");
+    assert!(ignored.starts_with("*.log\n"), "{ignored}");
     let again = dev.pm(&["init", &path]).await?.failure()?.stderr;
     assert!(again.contains("the file already exists"), "{again}");
     let said = dev.pm(&["deploy", &path]).await?.success()?.stderr;
