@@ -1,4 +1,4 @@
-//! Where versions are built, and with which cache and language.
+//! Tests of the node, the cache and the language that a build gets.
 
 use common::application::VersionSpec;
 use common::id::{JobId, NodeId, PluginName};
