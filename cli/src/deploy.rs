@@ -1,9 +1,11 @@
 //! `pm deploy`: fetches, checks, packs and uploads a project, then starts and follows its deployment.
 
 mod first_page;
+mod image;
 mod package;
 mod rebuild;
 mod requests;
+mod settings;
 mod start;
 
 use std::path::{Path, PathBuf};
@@ -15,7 +17,7 @@ use common::api::{ApplicationView, JobStarted, NoQuery, runtimes};
 use common::id::{ApplicationName, JobId, VersionNumber};
 use common::manifest::Notice;
 use common::origin::Origin;
-use common::project::{SERVICES_KEY, without_suggestions};
+use common::project::{Approach, SERVICES_KEY, without_suggestions};
 use common::repository::ProjectFolder;
 use common::revision::Revision;
 use serde::Serialize;
@@ -29,6 +31,7 @@ use crate::keep::{tell_suggestions, tell_unkept};
 use crate::manifest::{self, Manifest};
 use crate::origin::Project;
 use crate::output::Output;
+use crate::project::ApproachArguments;
 use crate::revision;
 use crate::scale::tell_changes;
 use crate::source::Source;
@@ -43,7 +46,8 @@ pub(crate) use self::start::overtaken;
 #[derive(Clone, Debug, Default, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct DeployArguments {
-    /// The directory or archive to deploy, or the address of a repository; `-` reads an archive from standard input.
+    /// The directory or archive to deploy, the address of a repository, or an image with its tag; `-` reads an archive from
+    /// standard input.
     #[arg(default_value = ".", value_parser = value::path(), value_hint = ValueHint::DirPath)]
     pub(crate) directory: PathBuf,
     /// The manifest [default: manifest.yml in the directory].
@@ -67,6 +71,17 @@ pub(crate) struct DeployArguments {
     /// Build the source of the current version again, with the current settings. Name the application or its directory.
     #[arg(long, conflicts_with_all = ["branch", "commit", "dir"])]
     pub(crate) rebuild: bool,
+    /// Deploy newer images with the same tags, if there are any. Name the application or its directory.
+    #[arg(long, conflicts_with_all = ["branch", "commit", "dir"])]
+    pub(crate) pull: bool,
+    /// The port on which an image listens [default: the one that it exposes].
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) port: Option<u16>,
+    /// Deploy newer images with this tag automatically: daily, and after the registry's webhook.
+    #[arg(long)]
+    pub(crate) auto_update: bool,
+    #[command(flatten)]
+    pub(crate) approach: ApproachArguments,
     /// Start the new version next to the current one, without making it current.
     #[arg(long)]
     pub(crate) no_promote: bool,
@@ -76,6 +91,9 @@ pub(crate) struct DeployArguments {
     /// The commit that must still be current when the deployment begins, because the new one follows it.
     #[arg(skip)]
     pub(crate) follows: Option<String>,
+    /// The image that the user named, for which `directory` has a manifest.
+    #[arg(skip)]
+    pub(crate) image: Option<String>,
     /// The condition under which nothing is deployed.
     #[arg(skip)]
     pub(crate) skips: Skip,
@@ -145,7 +163,10 @@ pub(crate) async fn run(
     arguments: &DeployArguments,
     global: &GlobalArguments,
 ) -> Result<(), CommandError> {
-    if arguments.rebuild {
+    if let Some(reference) = image::named(arguments)? {
+        return image::run(reference, arguments, global).await;
+    }
+    if arguments.rebuild || arguments.pull {
         return rebuild::run(arguments, global).await;
     }
     let (branch, commit) = (arguments.branch.as_deref(), arguments.commit.as_deref());
@@ -200,7 +221,10 @@ pub(crate) async fn deploy_source(
     global: &GlobalArguments,
 ) -> Result<DeployOutput, CommandError> {
     let named = &arguments.directory;
-    let is_plain = arguments.manifest.is_none() && arguments.dir.is_none() && !arguments.clean;
+    let is_plain = arguments.manifest.is_none()
+        && arguments.dir.is_none()
+        && !arguments.clean
+        && arguments.approach.chosen().is_none();
     let arguments = &DeployArguments {
         directory: source.directory.clone(),
         skips: match arguments.skips {
@@ -244,15 +268,9 @@ async fn find_unchanged(
     arguments: &DeployArguments,
     name: &ApplicationName,
 ) -> Result<Option<DeployOutput>, CommandError> {
-    let known = connection
-        .client
-        .applications(Some(&connection.workspace), Some(name.as_str()))
-        .await
-        .map_err(connection.failed(format!("find `{name}`")))?;
     let revision = arguments.revision();
-    let Some(application) = known
-        .into_iter()
-        .next()
+    let Some(application) = find(connection, name)
+        .await?
         .filter(|_| revision.is_some() || arguments.skips == Skip::SameFiles)
     else {
         return Ok(None);
@@ -301,7 +319,21 @@ fn read_manifest(arguments: &DeployArguments, doing: &str) -> Result<Manifest, C
             .next("name its directory, and use --manifest for a manifest with another name"));
     }
     let path = arguments.manifest.as_ref().unwrap_or(directory);
-    manifest::read(doing, path, arguments.name.as_ref())
+    match arguments.approach.chosen() {
+        Some(_)
+            if arguments.manifest.is_some() || directory.join(manifest::MANIFEST_FILE).exists() =>
+        {
+            Err(CommandError::new(
+                code::USAGE,
+                doing,
+                "--compose and --dockerfile are for projects without a manifest",
+            ))
+        }
+        Some(approach) => {
+            manifest::take(doing, directory, arguments.name.as_ref(), (&[], approach))
+        }
+        None => manifest::read(doing, path, arguments.name.as_ref()),
+    }
 }
 
 /// Recognizes a project without a manifest again, with the versions of languages that the cluster has.
@@ -319,7 +351,53 @@ async fn fit_runtimes(
         .get(&runtimes::LIST, (), &NoQuery {})
         .await;
     let runtimes = runtimes.map_err(connection.failed(&doing))?;
-    manifest::take(&doing, &manifest.path, arguments.name.as_ref(), &runtimes)
+    let before = find(connection, &manifest.checked.spec.application).await?;
+    let approach = arguments
+        .approach
+        .chosen()
+        .unwrap_or_else(|| approach_of(before.as_ref()));
+    manifest::take(
+        &doing,
+        &manifest.path,
+        arguments.name.as_ref(),
+        (&runtimes, approach),
+    )
+}
+
+/// An application of the workspace; none if it does not exist yet.
+async fn find(
+    connection: &Connection,
+    name: &ApplicationName,
+) -> Result<Option<ApplicationView>, CommandError> {
+    let known = connection
+        .client
+        .applications(Some(&connection.workspace), Some(name.as_str()))
+        .await;
+    Ok(known
+        .map_err(connection.failed(format!("find `{name}`")))?
+        .into_iter()
+        .next())
+}
+
+/// The way in which an application has been built so far.
+fn approach_of(application: Option<&ApplicationView>) -> Approach {
+    let used = application.and_then(|one| {
+        one.versions
+            .iter()
+            .find(|version| Some(version.number) == one.current.or(one.previous))
+    });
+    let Some(types) = used.map(|version| &version.instance_types) else {
+        return Approach::Best;
+    };
+    if types.iter().any(|one| one.interpolates) {
+        Approach::Compose
+    } else if types.iter().any(|one| one.image.is_some()) {
+        Approach::Dockerfile
+    } else if types.iter().any(|one| one.port.is_some()) {
+        Approach::LanguageWithPort
+    } else {
+        Approach::Language
+    }
 }
 
 async fn deploy_checked(
@@ -332,7 +410,10 @@ async fn deploy_checked(
     let manifest = fit_runtimes(connection, arguments, manifest).await?;
     let doing = format!(
         "deploy `{application}` from {} to workspace `{}`",
-        arguments.directory.display(),
+        arguments
+            .image
+            .clone()
+            .unwrap_or_else(|| arguments.directory.display().to_string()),
         connection.workspace
     );
     tell_conclusions(connection, &manifest);
@@ -343,8 +424,9 @@ async fn deploy_checked(
         project.check(connection, &application, &doing).await?;
     }
     // A project with a manifest may be built in a new directory each time.
-    let origin = project.origin();
-    let origin = origin.filter(|origin| !has_manifest || !matches!(origin, Origin::Path { .. }));
+    let origin = project
+        .origin()
+        .filter(|origin| !has_manifest || !matches!(origin, Origin::Path { .. }));
     let package = Package::of(connection, &arguments.directory, &manifest, &doing).await?;
     let request = DeployRequest {
         origin,
@@ -359,6 +441,13 @@ async fn deploy_checked(
     };
     // It does not exist before its first deployment.
     let before = connection.application(&application).await.ok();
+    settings::import(
+        connection,
+        (&application, before.as_ref()),
+        &manifest.settings,
+        &doing,
+    )
+    .await?;
     let started = start.ask(&request).await?;
     let deployed = see_through(
         connection,
@@ -370,7 +459,7 @@ async fn deploy_checked(
     let is_first_guess = !has_manifest && before.is_none_or(|before| before.current.is_none());
     let has_procfile = arguments.directory.join("Procfile").exists();
     let deployed = deployed.map_err(|error| {
-        if is_first_guess && !has_procfile {
+        if is_first_guess && !has_procfile && manifest.checked.spec.images().next().is_none() {
             first_page::suggest_procfile(error)
         } else {
             error
@@ -433,7 +522,7 @@ async fn see_through(
     for notice in started
         .notices
         .iter()
-        .filter(|notice| notice.path == SERVICES_KEY)
+        .filter(|notice| [SERVICES_KEY, common::image::NOTICE_KEY].contains(&notice.path.as_str()))
     {
         connection
             .progress

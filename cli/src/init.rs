@@ -13,7 +13,7 @@ use package::PMIGNORE;
 use crate::error::{CommandError, code};
 use crate::manifest::MANIFEST_FILE;
 use crate::output::Output;
-use crate::project::recognise;
+use crate::project::{ApproachArguments, recognise};
 use crate::revision;
 use crate::value;
 
@@ -23,6 +23,8 @@ pub(crate) struct InitArguments {
     /// The project's directory.
     #[arg(default_value = ".", value_parser = value::path(), value_hint = ValueHint::DirPath)]
     directory: PathBuf,
+    #[command(flatten)]
+    approach: ApproachArguments,
 }
 
 /// Writes a manifest for a directory that has none.
@@ -30,8 +32,12 @@ pub(crate) fn run(arguments: &InitArguments, output: Output) -> Result<(), Comma
     let directory = &arguments.directory;
     let path = directory.join(MANIFEST_FILE);
     let doing = format!("write {}", path.display());
-    let mut taken = recognise(directory, None, &[])
-        .map_err(|error| CommandError::new(code::FILE, &doing, error.to_string()))?;
+    let mut taken = recognise(
+        directory,
+        None,
+        (&[], arguments.approach.chosen().unwrap_or_default()),
+    )
+    .map_err(|error| CommandError::new(code::FILE, &doing, error.to_string()))?;
     manifest::parse(&taken.manifest).map_err(|faults| {
         CommandError::faults(
             code::MANIFEST_INVALID,
@@ -48,6 +54,9 @@ pub(crate) fn run(arguments: &InitArguments, output: Output) -> Result<(), Comma
     {
         let warning = "if the application is running with a database already, delete `services`, or use the names in `pm service list`: a new name is a new, empty database";
         taken.notices.insert(0, warning.to_owned());
+    }
+    if !taken.settings.values.is_empty() {
+        taken.notices.push("the manifest does not have the values of `.env` and `env_file`: set them with `pm env import`, without those of databases".to_owned());
     }
     let written =
         File::create_new(&path).and_then(|mut file| file.write_all(taken.manifest.as_bytes()));

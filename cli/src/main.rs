@@ -44,6 +44,7 @@ mod output;
 mod progress;
 mod project;
 mod promote;
+mod registry;
 mod release;
 mod repository;
 mod restart;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use common::api::runtimes::RuntimeView;
 use common::id::ApplicationName;
 use common::manifest::{self, Checked, Fault, MANIFEST_MAX_BYTES, Notice};
+use common::project::{Approach, ComposeSettings};
 
 use crate::error::{CommandError, code};
 use crate::project;
@@ -28,6 +29,8 @@ pub(crate) struct Manifest {
     pub(crate) checked: Checked,
     /// What was concluded from which file, if the project has no manifest.
     pub(crate) reasons: Vec<String>,
+    /// The settings that its compose file needs.
+    pub(crate) settings: ComposeSettings,
 }
 
 /// Reads and checks the manifest at `path`, which is a file or a directory with a `manifest.yml`. `name` is the name
@@ -52,7 +55,7 @@ pub(crate) fn read(
     let (path, notice) = if is_directory {
         match find(doing, path)? {
             Some(found) => found,
-            None => return take(doing, path, name, &[]),
+            None => return take(doing, path, name, (&[], Approach::Best)),
         }
     } else {
         (path.to_owned(), None)
@@ -85,6 +88,7 @@ pub(crate) fn read(
         text,
         checked,
         reasons: Vec::new(),
+        settings: ComposeSettings::default(),
     })
 }
 
@@ -93,9 +97,9 @@ pub(crate) fn take(
     doing: &str,
     directory: &Path,
     name: Option<&ApplicationName>,
-    runtimes: &[RuntimeView],
+    (runtimes, approach): (&[RuntimeView], Approach),
 ) -> Result<Manifest, CommandError> {
-    let taken = project::recognise(directory, name, runtimes);
+    let taken = project::recognise(directory, name, (runtimes, approach));
     let taken = taken.map_err(|error| CommandError::new(code::FILE, doing, error.to_string()))?;
     let path = directory.join(MANIFEST_FILE);
     let mut checked = manifest::parse(&taken.manifest).map_err(|faults| {
@@ -119,6 +123,7 @@ pub(crate) fn take(
         text: taken.manifest,
         checked,
         reasons: taken.reasons,
+        settings: taken.settings,
     })
 }
 

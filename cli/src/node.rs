@@ -9,6 +9,8 @@ use common::api::{NoQuery, NodeEntry, NodeView};
 use common::assignment::{Files, Isolation};
 use common::fetched_language::FETCHED;
 use common::id::NodeId;
+use common::image::Ability;
+use common::manifest::runtime::IMAGE;
 use common::node::Node;
 
 use crate::connection::{Connection, idempotency_key};
@@ -185,6 +187,27 @@ fn isolation_in_words(isolation: &Isolation) -> String {
     format!("{files}{users}{limits}")
 }
 
+/// A line for each ability that comes with images, with what the node needs if it lacks it.
+fn containers(versions: &[String]) -> [(&'static str, String); 4] {
+    [
+        ("images", Ability::Images),
+        ("own networks", Ability::Network),
+        ("Dockerfiles", Ability::Buildah),
+        ("apt", Ability::Apt),
+    ]
+    .map(|(name, ability)| {
+        let has_it = versions.iter().any(|version| version == ability.version());
+        (
+            name,
+            if has_it {
+                "yes".to_owned()
+            } else {
+                format!("no: it needs {}", ability.needs())
+            },
+        )
+    })
+}
+
 /// The node's part in builds, unless that is the usual one, and its installed runtimes.
 fn abilities(description: &common::node::NodeDescription) -> Vec<(&'static str, String)> {
     let mut lines = Vec::new();
@@ -198,6 +221,10 @@ fn abilities(description: &common::node::NodeDescription) -> Vec<(&'static str, 
         lines.push(("builds", format!("{} at once{reserved}", builds.at_once)));
     }
     for (plugin, versions) in &description.runtimes {
+        if plugin.as_str() == IMAGE {
+            lines.extend(containers(versions));
+            continue;
+        }
         let installed: Vec<&str> = versions
             .iter()
             .map(String::as_str)

@@ -1,14 +1,14 @@
 //! Recognizes projects without a manifest.
 
 use std::cell::RefCell;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::{self, File};
 use std::io::Read as _;
 use std::path::Path;
 
 use common::api::runtimes::RuntimeView;
 use common::id::ApplicationName;
-use common::project::{self, DetectedProject, Source, Unknown};
+use common::project::{self, Approach, DetectedProject, Source, Unknown};
 
 #[cfg(test)]
 mod tests;
@@ -26,7 +26,7 @@ const PASSED_OVER: [&str; 5] = ["node_modules", "vendor", "__pycache__", "venv",
 pub(crate) fn recognise(
     directory: &Path,
     name: Option<&ApplicationName>,
-    runtimes: &[RuntimeView],
+    (runtimes, approach): (&[RuntimeView], Approach),
 ) -> Result<DetectedProject, Unknown> {
     let paths = list(directory);
     let unreadable = RefCell::new(BTreeSet::new());
@@ -48,6 +48,8 @@ pub(crate) fn recognise(
         paths: &paths,
         read: &read,
         runtimes,
+        parse_variables,
+        approach,
     };
     let whole = fs::canonicalize(directory).unwrap_or_else(|_| directory.to_owned());
     let own = whole.file_name().unwrap_or_default().to_string_lossy();
@@ -55,6 +57,35 @@ pub(crate) fn recognise(
     let mut taken = project::recognise(name, &source)?;
     taken.notices.extend(unreadable.into_inner());
     Ok(taken)
+}
+
+fn parse_variables(text: &str) -> Result<BTreeMap<String, String>, String> {
+    let found = pacemaker_client::dotenv::parse(text).map_err(|error| error.to_string())?;
+    Ok(found
+        .variables
+        .into_iter()
+        .map(|(name, value)| (name.to_string(), value))
+        .collect())
+}
+
+/// The flags that choose which files of a project count.
+#[derive(Clone, Copy, Debug, Default, clap::Args)]
+pub(crate) struct ApproachArguments {
+    /// Run all services of the compose file, even if the project's language is known.
+    #[arg(long, conflicts_with = "dockerfile")]
+    compose: bool,
+    /// Build the Dockerfile, even if the project could run without an image.
+    #[arg(long)]
+    dockerfile: bool,
+}
+
+impl ApproachArguments {
+    /// The approach that they ask for.
+    pub(crate) fn chosen(self) -> Option<Approach> {
+        self.compose
+            .then_some(Approach::Compose)
+            .or_else(|| self.dockerfile.then_some(Approach::Dockerfile))
+    }
 }
 
 /// Lists the files below a directory, level by level, so that the limit only costs deep ones. Skips what cannot be

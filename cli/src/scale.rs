@@ -250,6 +250,9 @@ mod tests {
             usage: None,
         };
         let mut web = InstanceTypeView {
+            image: None,
+            interpolates: false,
+            port: None,
             name: "web".parse().unwrap(),
             quantity: 1,
             hostnames: Vec::new(),

@@ -260,6 +260,14 @@ fn detail(view: &ApplicationView, last_words: &[String]) -> String {
     for url in &view.urls {
         text.push_str(&format!("url          {url}\n"));
     }
+    let current = view
+        .versions
+        .iter()
+        .filter(|version| version.is_current)
+        .flat_map(|version| &version.instance_types);
+    for (name, image) in current.filter_map(|one| Some((&one.name, one.image.as_ref()?))) {
+        text.push_str(&format!("image        {name}: {image}\n"));
+    }
     for path in &view.keep {
         text.push_str(&format!("keeps        {path}\n"));
     }

@@ -17,8 +17,8 @@ use crate::output::Output;
 use crate::{
     access, agent, audit, cert, cluster, completions, console, cron, delete, deploy, dev, domain,
     env, git, init, job, keep, log_drain, login, logs, machine, man_pages, node, notify, offer,
-    promote, release, repository, restart, rollback, route, run, runtime, scale, service, status,
-    token, top, up, user, validate, version, what_if, why, workspace,
+    promote, registry, release, repository, restart, rollback, route, run, runtime, scale, service,
+    status, token, top, up, user, validate, version, what_if, why, workspace,
 };
 
 /// Output and exit codes, explained once in `pm --help`.
@@ -104,7 +104,7 @@ pub(crate) enum Verb {
     Init(init::InitArguments),
     /// Check a manifest without contacting a cluster.
     Validate(validate::ValidateArguments),
-    /// Deploy a directory, archive or repository as a new version of its application.
+    /// Deploy a directory, archive, repository or image as a new version of its application.
     Deploy(deploy::DeployArguments),
     /// Show one application, or all applications of the workspace.
     Status(status::StatusArguments),
@@ -149,6 +149,9 @@ pub(crate) enum Verb {
     /// Deploy an application from a repository on every push.
     #[command(subcommand)]
     Repository(repository::RepositoryVerb),
+    /// Manage the logins for private images.
+    #[command(subcommand)]
+    Registry(registry::RegistryVerb),
     /// Deploy what runs in this workspace to another one, without building it again.
     Promote(promote::PromoteArguments),
     /// Delete an application with all its versions.
@@ -242,6 +245,7 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> Result<(), CommandEr
         Verb::Domain(verb) => connected(global, &verb, domain::run),
         Verb::Cert(verb) => connected(global, &verb, cert::run),
         Verb::Repository(verb) => connected(global, &verb, repository::run),
+        Verb::Registry(verb) => connected(global, &verb, registry::run),
         Verb::Promote(verb) => wait(promote::run(&verb, global)),
         Verb::Delete(verb) => connected(global, &verb, delete::run),
         Verb::Scale(verb) => connected(global, &verb, scale::run),

@@ -31,6 +31,7 @@ pub mod packages;
 pub mod people;
 mod problem;
 pub mod recovery;
+pub mod registries;
 pub mod repositories;
 pub mod routes;
 pub mod runs;

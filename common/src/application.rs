@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::id::{ApplicationName, HostPattern, InstanceTypeName, PluginName, ServiceName};
+use crate::image::ImageSpec;
 use crate::keep::KeptPath;
 use crate::manifest::service;
 use crate::secret::Hidden;
@@ -55,8 +56,11 @@ pub struct PrepareSpec {
     /// The runtime whose environment the commands use.
     #[serde(default)]
     pub runtime: Option<RuntimeSpec>,
-    /// The scripts to run, in order, in the unpacked source; at least one.
+    /// The scripts to run, in order, in the unpacked source.
     pub scripts: Vec<ShellScript>,
+    /// The Debian packages to install before. A name that ends with `?` is skipped if there is no such package.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub apt: Vec<String>,
     /// True if the build begins with an empty cache.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_clean: bool,
@@ -65,11 +69,25 @@ pub struct PrepareSpec {
     pub env: BTreeMap<String, String>,
 }
 
+/// True for the name of a Debian package. `apt-get` would read other texts as options, files or removals.
+#[must_use]
+pub fn is_debian_package(name: &str) -> bool {
+    (2..=128).contains(&name.len())
+        && !name.starts_with(['-', '+', '.'])
+        && !name.ends_with('-')
+        && name
+            .chars()
+            .all(|one| matches!(one, 'a'..='z' | '0'..='9' | '-' | '+' | '.'))
+}
+
 /// Commands that run once for each release, in the application's package.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReleaseSpec {
     /// The script with the commands.
     pub script: ShellScript,
+    /// The type whose runtime and variables the commands use. Without commands, its own program runs once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instance_type: Option<InstanceTypeName>,
     /// How long all commands together may take.
     pub timeout: Span,
     /// The variables for the commands: the application's `env`.
@@ -111,6 +129,8 @@ pub enum Program {
         /// The directory to serve, relative to the instance's directory and always inside it.
         document_root: String,
     },
+    /// A container image.
+    Image(Box<ImageSpec>),
     /// A plugin that this release does not support. No node offers it, so the core refuses the version and lists the
     /// available ones. Its parameters are not kept.
     Unsupported,
@@ -132,6 +152,9 @@ pub struct InstanceTypeSpec {
     /// Which nodes may run the instances.
     #[serde(default)]
     pub placement: PlacementSpec,
+    /// Its network and its system packages.
+    #[serde(default, skip_serializing_if = "SandboxSpec::is_usual")]
+    pub sandbox: SandboxSpec,
     /// The hostnames whose requests go to the current version.
     #[serde(default)]
     pub hostnames: Vec<HostPattern>,
@@ -170,6 +193,38 @@ pub struct InstanceTypeSpec {
     /// The crons, in the order of the manifest. Their names are unique.
     #[serde(default)]
     pub crons: Vec<CronSpec>,
+}
+
+impl InstanceTypeSpec {
+    /// True if routers send requests to it.
+    #[must_use]
+    pub const fn is_public(&self) -> bool {
+        !self.standalone && !self.sandbox.is_private
+    }
+}
+
+/// The ways in which the sandboxes of a type differ from ordinary ones.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct SandboxSpec {
+    /// The port on which the program listens in its own network.
+    pub port: Option<u16>,
+    /// True if it has no public address.
+    pub is_private: bool,
+    /// More names by which other types reach it.
+    pub aliases: Vec<String>,
+    /// The types that must be ready before it starts.
+    pub after: Vec<InstanceTypeName>,
+    /// True if the package has a layer with Debian packages.
+    pub has_apt: bool,
+}
+
+impl SandboxSpec {
+    /// True if nothing is set. The field is then omitted, so that older programs can read the rest.
+    #[must_use]
+    pub fn is_usual(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// Constraints of the default placement plugin.
@@ -332,8 +387,28 @@ pub enum StopSignal {
     Usr1,
     /// SIGUSR2.
     Usr2,
+    /// SIGWINCH, with which images stop Apache. Manifests cannot name it, because older programs do not know it.
+    Winch,
     /// SIGKILL: ends the process immediately.
     Kill,
+}
+
+impl StopSignal {
+    /// Reads a name, with or without `SIG`, or a number.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        match text.to_ascii_uppercase().trim_start_matches("SIG") {
+            "TERM" | "15" => Some(Self::Term),
+            "INT" | "2" => Some(Self::Int),
+            "QUIT" | "3" => Some(Self::Quit),
+            "HUP" | "1" => Some(Self::Hup),
+            "USR1" | "10" => Some(Self::Usr1),
+            "USR2" | "12" => Some(Self::Usr2),
+            "WINCH" | "28" => Some(Self::Winch),
+            "KILL" | "9" => Some(Self::Kill),
+            _ => None,
+        }
+    }
 }
 
 /// A service that an application uses.

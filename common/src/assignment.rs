@@ -14,9 +14,11 @@ use crate::id::{
     ApplicationId, ApplicationName, Generation, InstanceId, InstanceTypeName, JobId, LogDrainId,
     NodeId, ServiceName, VersionId, VersionNumber, WorkspaceStub,
 };
+use crate::image::ImageSpec;
 use crate::instance::{Failure, InstanceGoal, InstanceState};
 use crate::keep::{AssignedKeep, UnkeptFiles};
 use crate::log_drain::{AssignedLogDrain, LogDrainStatus};
+use crate::peers::AssignedNetwork;
 use crate::protocol::ProtocolVersion;
 use crate::public_url::RouterPorts;
 use crate::secret::{Hidden, Secret};
@@ -129,6 +131,9 @@ pub struct AssignedInstance {
     /// The resources that it may use.
     #[serde(default, skip_serializing_if = "Limits::are_none")]
     pub limits: Limits,
+    /// Its own network, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network: Option<AssignedNetwork>,
     /// The limits for its application's logs, if they are not the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub logs: Option<LogRetention>,
@@ -276,6 +281,15 @@ pub struct AssignedBuild {
     pub home: Option<String>,
     /// How long all scripts together may take.
     pub timeout: Span,
+    /// The images to pull or build.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub images: Vec<ImageSpec>,
+    /// The Debian packages to install before the scripts run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub apt: Vec<String>,
+    /// Its own network, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network: Option<AssignedNetwork>,
     /// True if the build begins with an empty cache.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_clean: bool,

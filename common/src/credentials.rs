@@ -2,12 +2,13 @@
 //!
 //! This module is pure: the pacemaker seals and opens the secrets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
 use crate::application::ServiceSpec;
 use crate::assignment::ServiceCredentials;
+use crate::image::interpolation::interpolate;
 use crate::manifest::service::{self, KINDS};
 
 /// The key that marks the placeholder of a secret in the cluster's state.
@@ -72,6 +73,68 @@ pub fn fill(value: &str, credentials: &ServiceCredentials) -> Option<String> {
         filled = filled.replace(&format!("{{{name}}}"), &text);
     }
     Some(filled)
+}
+
+/// The key under which credentials name the host and the port that replace theirs in an instance's own network.
+pub const FORWARDED: &str = "forwarded";
+
+/// Replaces the address in opened credentials with the one under [`FORWARDED`], if there is one.
+pub fn forward(credentials: &mut Map<String, Value>) {
+    let Some(Value::Object(forwarded)) = credentials.remove(FORWARDED) else {
+        return;
+    };
+    let addresses = address(credentials).zip(address(&forwarded));
+    if let (Some(Value::String(url)), Some((old, new))) = (credentials.get_mut("url"), addresses) {
+        *url = url.replace(&old, &new);
+    }
+    credentials.extend(forwarded);
+}
+
+/// The host and the port of a service, as in a URL.
+#[must_use]
+pub fn address(credentials: &Map<String, Value>) -> Option<String> {
+    let (host, port) = (
+        credentials.get("hostname")?.as_str()?,
+        credentials.get("port")?.as_u64()?,
+    );
+    Some(if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
+    })
+}
+
+/// Marks the variables of a manifest that refer to settings, as templates without a service.
+pub fn mark_templates(env: &mut BTreeMap<String, String>) {
+    for value in env.values_mut().filter(|value| value.contains('$')) {
+        *value = format!("{MARK}{MARK}{value}");
+    }
+}
+
+/// Removes the variables that [`mark_templates`] has marked, and returns their templates.
+pub fn take_templates(env: &mut BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let prefix = format!("{MARK}{MARK}");
+    let marked = env.extract_if(.., |_, value| value.starts_with(&prefix));
+    marked
+        .map(|(name, value)| (name, value.replacen(&prefix, "", 1)))
+        .collect()
+}
+
+/// Fills in templates with the other variables. A variable that contains a secret becomes one.
+pub fn fill_templates(
+    templates: BTreeMap<String, String>,
+    env: &mut BTreeMap<String, String>,
+    secrets: &mut BTreeSet<String>,
+) {
+    let filled = templates
+        .into_iter()
+        .map(|(name, template)| (name, interpolate(&template, &|name| env.get(name).cloned())));
+    for (name, filled) in filled.collect::<Vec<_>>() {
+        if filled.used.iter().any(|used| secrets.contains(used)) {
+            secrets.insert(name.clone());
+        }
+        env.insert(name, filled.text);
+    }
 }
 
 /// Replaces values in credentials. `change` gets the name of a value and returns its replacement, if any.

@@ -184,20 +184,26 @@ impl VersionSpec {
         if self.keep.len() > PATHS_MAX {
             return Err(KeepError::TooMany);
         }
-        let mut services = self.services.iter();
-        match services.find(|one| one.name.as_str() == SERVICE) {
-            _ if self.keep.is_empty() => return Ok(()),
-            Some(service) if service.is_directory() => return Ok(()),
-            Some(_) => return Err(KeepError::NameTaken),
-            None => {}
+        if self.keep.is_empty() || self.add_directory(SERVICE) {
+            Ok(())
+        } else {
+            Err(KeepError::NameTaken)
+        }
+    }
+
+    /// Adds a directory service of the platform, unless it exists. If it is the first directory, all types become
+    /// exclusive. Returns false if another kind of service has the name.
+    pub(crate) fn add_directory(&mut self, name: &'static str) -> bool {
+        if let Some(service) = self.services.iter().find(|one| one.name.as_str() == name) {
+            return service.is_directory();
         }
         if !self.services.iter().any(ServiceSpec::is_directory) {
             for instance_type in &mut self.instance_types {
                 instance_type.exclusive = true;
             }
         }
-        self.services.push(service());
-        Ok(())
+        self.services.push(service(name));
+        true
     }
 
     /// Removes the command of a `filesystemlinker` for a path. It would delete the kept files to make its link.
@@ -219,9 +225,9 @@ impl VersionSpec {
     }
 }
 
-fn service() -> ServiceSpec {
+fn service(name: &'static str) -> ServiceSpec {
     ServiceSpec {
-        name: ServiceName::parse(SERVICE).expect("the name is valid"),
+        name: ServiceName::parse(name).expect("the name is valid"),
         plugin: PluginName::parse(FILESYSTEM).expect("the name is valid"),
         parameters: Hidden::default(),
         env: BTreeMap::new(),

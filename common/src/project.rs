@@ -10,6 +10,7 @@
 //! [`Source`].
 
 mod app_json;
+mod apt;
 mod compose;
 mod crontab;
 mod database;
@@ -36,14 +37,17 @@ mod thirty;
 mod version;
 mod write;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use draft::Draft;
 use toml::de::{DeTable, DeValue};
 
 use crate::api::runtimes::RuntimeView;
+use crate::image::Ability;
+use crate::manifest::runtime::IMAGE;
 
+pub use compose::ComposeSettings;
 pub use database::{SERVICE_VARIABLES_MAX_BYTES, SERVICES_MAX};
 pub use write::{SERVICES_KEY, without_suggestions};
 
@@ -111,6 +115,26 @@ pub struct Source<'a> {
     pub read: &'a dyn Fn(&str) -> Option<String>,
     /// The runtimes that the cluster has; empty if that is unknown.
     pub runtimes: &'a [RuntimeView],
+    /// Parses the text of a `.env` file. An error completes "the file's …".
+    pub parse_variables: fn(&str) -> Result<BTreeMap<String, String>, String>,
+    /// Which files count.
+    pub approach: Approach,
+}
+
+/// Which files of a project count. An application keeps being built as it was first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Approach {
+    /// Those that fit best: the application is new.
+    #[default]
+    Best,
+    /// Those of its language, in the machine's network.
+    Language,
+    /// Those of its language, with its own network if its port is fixed.
+    LanguageWithPort,
+    /// Its `Dockerfile`, if it has one.
+    Dockerfile,
+    /// Its compose file, if it has one.
+    Compose,
 }
 
 /// Shows only the number of paths.
@@ -123,6 +147,20 @@ impl fmt::Debug for Source<'_> {
 impl Source<'_> {
     fn has(&self, path: &str) -> bool {
         self.paths.contains(path)
+    }
+
+    /// True if the cluster has an ability, or if its runtimes are unknown.
+    fn can(&self, ability: Ability) -> bool {
+        self.runtimes.is_empty()
+            || self
+                .runtimes
+                .iter()
+                .any(|one| one.plugin == IMAGE && one.version == ability.version())
+    }
+
+    /// True if a program with a fixed port gets its own network.
+    fn may_fix_port(&self) -> bool {
+        self.approach != Approach::Language && self.can(Ability::Network)
     }
 
     /// The text of a file that may be missing.
@@ -140,6 +178,8 @@ pub struct DetectedProject {
     pub reasons: Vec<String>,
     /// Parts of the project's files that the manifest lacks, with what to do instead.
     pub notices: Vec<String>,
+    /// The settings that its compose file needs.
+    pub settings: ComposeSettings,
 }
 
 /// The project's files do not say how to run it.
@@ -152,6 +192,60 @@ pub struct Unknown(String);
 /// # Errors
 /// What was looked for.
 pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unknown> {
+    let (has_compose, has_dockerfile) = (
+        compose::FILES.iter().any(|file| source.has(file)),
+        source.has(docker::FILE),
+    );
+    let of_compose = || compose::draft(name, source).map(Draft::finish);
+    let of_dockerfile = || docker::image::draft(name, source).finish();
+    if source.approach == Approach::Compose && has_compose {
+        return of_compose();
+    }
+    if source.approach == Approach::Dockerfile && has_dockerfile {
+        return Ok(of_dockerfile());
+    }
+    let usual = of_language(name, source);
+    // The files of other platforms say how to run the project, so its containers are for development.
+    let of_platform = [procfile::FILE, thirty::FILE]
+        .iter()
+        .chain(&dotcloud::FILES)
+        .any(|file| source.has(file));
+    let is_open = !of_platform && source.approach == Approach::Best;
+    let has_language = LANGUAGES
+        .iter()
+        .any(|add| add(source, &mut Draft::new(name)));
+    let is_translated = usual.as_ref().is_ok_and(|draft| draft.is_translated);
+    if is_open && has_compose && !has_language && !is_translated && source.can(Ability::Images) {
+        return of_compose().or_else(|error| usual.map(Draft::finish).map_err(|_| error));
+    }
+    // An image would lose the files that the language's build keeps.
+    let is_better = |draft: &Draft| {
+        source.can(Ability::Buildah)
+            && !is_translated
+            && (draft.keep.is_empty() || docker::image::has_volumes(source))
+    };
+    if is_open && has_dockerfile && usual.as_ref().map_or(true, is_better) {
+        return Ok(of_dockerfile());
+    }
+    usual.map(Draft::finish)
+}
+
+/// The manifest for an image of a registry, which listens on `port` if that is given.
+#[must_use]
+pub fn of_image(name: &str, reference: &str, port: Option<u16>) -> DetectedProject {
+    let mut draft = Draft::new(name);
+    let mut process = draft::Process::new(
+        draft::WEB,
+        draft::Program::Image([("image", reference.into())].into()),
+        "the command line",
+    );
+    process.keys.extend(port.map(|port| ("port", port.into())));
+    draft.processes.push(process);
+    draft.finish()
+}
+
+/// Concludes how to run a project on the system of the nodes.
+fn of_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
     let mut draft = Draft::new(name);
     let is_complete = if procfile::add(source, &mut draft) {
         tell_others(source, &mut draft, procfile::FILE);
@@ -192,6 +286,7 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
         return Err(Unknown(why));
     }
     app_json::add(source, &mut draft);
+    apt::add_aptfile(source, &mut draft);
     for (file, instead) in UNREAD.iter().filter(|(file, _)| source.has(file)) {
         draft.notice(format!("{file} is not read: {instead}"));
     }
@@ -201,19 +296,18 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
     if draft.processes.is_empty() {
         return Err(without_processes(source, is_known));
     }
-    // Names that differed only in case or underscores.
+    check_names(&draft)?;
+    Ok(draft)
+}
+
+/// Refuses types whose names differed only in case or underscores.
+fn check_names(draft: &Draft) -> Result<(), Unknown> {
     let mut types = draft.processes.iter().enumerate();
     let equal = types.find_map(|(index, one)| {
         let mut others = draft.processes.iter().take(index);
         Some((others.find(|other| other.name == one.name)?, one))
     });
-    if let Some((first, second)) = equal {
-        return Err(Unknown(format!(
-            "{} and {} would both be called `{}`, which becomes part of a hostname: rename one of them",
-            first.why, second.why, first.name
-        )));
-    }
-    Ok(draft.finish())
+    equal.map_or(Ok(()), |(first, second)| Err(Unknown(format!("{} and {} would both be called `{}`, which becomes part of a hostname: rename one of them", first.why, second.why, first.name))))
 }
 
 /// The reason why nothing would run, with one next step.

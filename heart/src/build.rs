@@ -1,15 +1,17 @@
 //! Builds: the `prepare` commands turn a source into a package.
 //!
 //! ```text
-//! fetch ─► copy ─► commands ──────────────► pack ─► upload ─► Succeeded
-//!                     └─ output ─► job log
+//! fetch ─► copy ─► apt ─► commands ─► images ─► pack ─► upload ─► Succeeded
+//!                            └─ output ─► job log
 //! ```
 //! A build has its own directory, which is removed when it ends. Repeating a build is harmless, so a heart that
 //! restarts starts its builds over. A build reports its state with [`Event::BuildChanged`], and never touches an
 //! instance.
 
+mod apt;
 mod cache;
 mod diagnosis;
+mod images;
 mod output;
 mod release;
 mod virtual_environments;
@@ -17,7 +19,7 @@ mod virtual_environments;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use common::application::{Limits, ShellScript};
+use common::application::{Limits, Program, RuntimeSpec, ShellScript};
 use common::assignment::{AssignedBuild, BuildState, PackageReference};
 use common::fetched_language::FETCH_COMMAND;
 use common::id::{ApplicationId, InstanceId, JobId};
@@ -31,12 +33,13 @@ use crate::directories::WorkDirectory;
 use crate::environment::{self, ProcessPaths};
 use crate::execute::{Executor, Shared};
 use crate::failure::{failure, failure_of};
+use crate::image::ContainedProcess;
 use crate::keep::Keeping;
 use crate::local::Event;
 use crate::removal::discard;
 use crate::runtime::{self, NodeRuntime};
-use crate::sandbox::{DataDirectories, KeptMounts, Priority, Sandbox, SandboxInputs};
-use crate::script::Scripts;
+use crate::sandbox::{DataDirectories, KeptMounts, Priority, SandboxInputs};
+use crate::script::{EXECUTE, Scripts};
 use crate::shared_directories;
 use crate::shim::{LogLimits, Secrets};
 
@@ -120,7 +123,9 @@ impl Shared {
             let cache = self.cache(assigned.subject.application_id, None)?;
             blocking(move || cache.clear()).await?;
         }
-        let logged = self
+        self.install_packages(assigned, directory, cancelled)
+            .await?;
+        let mut logged = self
             .run_commands(assigned, directory, cancelled)
             .await
             .map_err(|mut failure| {
@@ -129,6 +134,9 @@ impl Shared {
                 }
                 failure
             })?;
+        if !assigned.images.is_empty() {
+            logged = Box::pin(self.add_images(assigned, directory, cancelled)).await?;
+        }
         if self.planner.home(assigned.home.as_deref()).is_none() {
             let code = directory.code();
             blocking(move || virtual_environments::make_movable(&code)).await?;
@@ -163,17 +171,25 @@ impl Shared {
         let lease = self.packages.ensure(&assigned.source, cancelled).await?;
         let target = directory.code();
         let directory = directory.clone();
-        let deployed = package::time_of_deployment(&assigned.subject);
         let owner = self.owner(assigned.home.as_deref(), &assigned.subject)?;
-        let planner = Arc::clone(&self.planner);
+        let (planner, subject) = (Arc::clone(&self.planner), assigned.subject.clone());
+        let image = assigned
+            .runtime
+            .as_ref()
+            .and_then(RuntimeSpec::image)
+            .cloned();
+        let own = directory.clone();
         blocking(move || {
-            remove_if_present(directory.root())?;
-            planner.make_writable(&directory, owner)
+            remove_if_present(own.root())?;
+            planner.make_writable(&own, owner)
         })
         .await?;
-        tokio::task::spawn_blocking(move || lease.copy_to(&target, deployed, owner))
-            .await
-            .map_err(|error| failure_of(FailureCode::Disk, &error))?
+        tokio::task::spawn_blocking(move || {
+            lease.save_config(image.as_ref(), &directory)?;
+            lease.lay_out(image.as_ref(), &target, &subject, owner)
+        })
+        .await
+        .map_err(|error| failure_of(FailureCode::Disk, &error))?
     }
 
     /// The cache for a build; none for commands that make no package.
@@ -220,7 +236,8 @@ impl Shared {
         directory: &WorkDirectory,
         cancelled: &CancellationToken,
     ) -> Result<Option<KeptMounts>, Failure> {
-        let Some(keep) = &assigned.keep else {
+        let image = assigned.runtime.as_ref().and_then(RuntimeSpec::image);
+        let Some(keep) = assigned.keep.as_ref().filter(|_| image.is_none()) else {
             return Ok(None);
         };
         let keeping = Keeping {
@@ -244,9 +261,61 @@ impl Shared {
         directory: &WorkDirectory,
         cancelled: &CancellationToken,
     ) -> Result<u64, Failure> {
+        shared_directories::check(
+            &assigned.shared_directories,
+            self.owner(assigned.home.as_deref(), &assigned.subject)?,
+        )
+        .await?;
+        let (mut scripts, cache) = self.scripts_of(assigned, directory)?;
+        let kept = self.kept_mounts(assigned, directory, cancelled).await?;
+        if let Some(sandbox) = &mut scripts.sandbox {
+            sandbox.kept = kept;
+        }
+        let process = ContainedProcess {
+            runtime: assigned.runtime.as_ref(),
+            network: assigned.network.as_ref(),
+            subject: &assigned.subject,
+            env: &assigned.env,
+            directories: &assigned.directories,
+            instance: NO_INSTANCE,
+            directory,
+            port: None,
+        };
+        let image = self
+            .contain(&process, scripts.sandbox.as_mut(), &mut scripts.environment)
+            .await?;
+        scripts
+            .environment
+            .retain(|name, _| name == "PATH" || !assigned.secrets.contains(name));
+        let program = image.map(|image| {
+            scripts.directory = image.directory;
+            image.arguments
+        });
+        let (commands, arguments) = with_run(assigned, program)?;
+        let scripts = Scripts {
+            scripts: &commands,
+            arguments,
+            ..scripts
+        };
+        let outcome = self.show(assigned, directory, &scripts, cancelled).await;
+        if let Some(cache) = cache
+            && let Err(failure) = blocking(move || cache.tidy()).await
+        {
+            tracing::warn!(job = %assigned.job, reason = %failure.message, "could not check or clear the build cache: it may be too large");
+        }
+        outcome
+    }
+
+    /// The environment and the sandbox of a build's commands, still without any, and its cache.
+    fn scripts_of(
+        &self,
+        assigned: &AssignedBuild,
+        directory: &WorkDirectory,
+    ) -> Result<(Scripts<'static>, Option<Cache>), Failure> {
         let home = self.planner.home(assigned.home.as_deref());
         let places = ProcessPaths::of(home, directory);
         let mut environment = environment::of_build(assigned, &self.node_tags, &places);
+        environment.retain(|name, _| !name.starts_with(common::image::REGISTRY_PREFIX));
         if let Some(runtime) = &assigned.runtime {
             NodeRuntime::of(runtime)?.add_to(&mut environment, directory, home.is_some())?;
         } else {
@@ -254,7 +323,6 @@ impl Shared {
         }
         let user = self.owner(home, &assigned.subject)?;
         let shared = &assigned.shared_directories;
-        shared_directories::check(shared, user).await?;
         let data = DataDirectories {
             directory: self.directories.data(assigned.subject.application_id),
             names: &assigned.directories,
@@ -283,12 +351,10 @@ impl Shared {
                 mounts: data.mounts().chain(others).collect(),
             })
         });
-        let kept = self.kept_mounts(assigned, directory, cancelled).await?;
         let secrets = Secrets::part(&mut environment, &assigned.secrets);
-        let (commands, arguments) = with_run(assigned)?;
         let scripts = Scripts {
-            scripts: &commands,
-            arguments,
+            scripts: &[],
+            arguments: Vec::new(),
             instance: NO_INSTANCE,
             run_directory: directory.run(),
             directory: places.home,
@@ -303,15 +369,9 @@ impl Shared {
                 (None, false) => FailureCode::PrepareFailed,
             },
             lease: None,
-            sandbox: sandbox.transpose()?.map(|one| Sandbox { kept, ..one }),
+            sandbox: sandbox.transpose()?,
         };
-        let outcome = self.show(assigned, directory, &scripts, cancelled).await;
-        if let Some(cache) = cache
-            && let Err(failure) = blocking(move || cache.tidy()).await
-        {
-            tracing::warn!(job = %assigned.job, reason = %failure.message, "could not check or clear the build cache: it may be too large");
-        }
-        outcome
+        Ok((scripts, cache))
     }
 
     /// Runs scripts while forwarding their output to the job's log. Returns the length of the log.
@@ -323,7 +383,8 @@ impl Shared {
         cancelled: &CancellationToken,
     ) -> Result<u64, Failure> {
         let over = CancellationToken::new();
-        let forwarder = Forwarder::new(self.client.clone(), assigned.job, directory.log());
+        let forwarder =
+            Forwarder::new(self.client.clone(), assigned.job, directory.log()).skipping_earlier();
         // The log may have the output of the build, or say that it waited.
         let forwarding = async { forwarder.behind_the_rest().await.run(over.clone()).await };
         let running = async {
@@ -356,8 +417,11 @@ impl Shared {
 }
 
 /// The scripts of a build, then a user's one-off command. Its arguments are passed to the last script unchanged, so
-/// that no shell interprets them.
-fn with_run(assigned: &AssignedBuild) -> Result<(Vec<ShellScript>, Vec<String>), Failure> {
+/// that no shell interprets them. Release commands without a line run the program of their type, or `of_image`.
+fn with_run(
+    assigned: &AssignedBuild,
+    of_image: Option<Vec<String>>,
+) -> Result<(Vec<ShellScript>, Vec<String>), Failure> {
     let mut scripts = assigned.scripts.clone();
     if !assigned.is_release && assigned.run.is_none() {
         for script in &mut scripts {
@@ -372,13 +436,32 @@ fn with_run(assigned: &AssignedBuild) -> Result<(Vec<ShellScript>, Vec<String>),
         }
     }
     let command = assigned.run.as_ref().and_then(|run| run.command.as_ref());
-    let Some(command) = command else {
-        return Ok((scripts, Vec::new()));
+    let words = match (
+        command,
+        assigned.runtime.as_ref().map(|runtime| &runtime.program),
+    ) {
+        (Some(command), _) => serde_json::from_str(command.reveal())
+            .map_err(|error| failure_of(FailureCode::LaunchFailed, &error))?,
+        _ if !assigned.is_release
+            || scripts
+                .pop_if(|script| script.commands.is_empty())
+                .is_none() =>
+        {
+            return Ok((scripts, Vec::new()));
+        }
+        (None, Some(Program::Command { launch_command })) => {
+            common::launch::arguments(launch_command, None)
+                .map_err(|error| failure_of(FailureCode::LaunchFailed, &error))?
+        }
+        (None, _) => of_image.ok_or_else(|| {
+            failure(
+                FailureCode::LaunchFailed,
+                "the type under `release` has no program",
+            )
+        })?,
     };
-    let words = serde_json::from_str(command.reveal());
-    let words = words.map_err(|error| failure_of(FailureCode::LaunchFailed, &error))?;
     scripts.push(ShellScript {
-        commands: vec!["exec \"$@\"".to_owned()],
+        commands: vec![EXECUTE.to_owned()],
     });
     Ok((scripts, words))
 }

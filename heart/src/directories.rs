@@ -6,7 +6,7 @@
 //! <data>/trees/<version>-<digest>-<user>
 //! <data>/instances/<id>/{tree,layer,run,startup,keep,keep.json,log,tmp,bin}, or `code` in place of `tree` and `layer`
 //! <data>/data/<application>/{<service>,@replaced/<service>/…}
-//! <data>/releases/<job>
+//! <data>/releases/<job>, <data>/peers/<instance>
 //! <data>/house, house.json, trial, projects
 //! <data>/builds/<job>/{code,run,log,tmp}
 //! <data>/logs/<application>/<instance>
@@ -116,6 +116,15 @@ impl Directories {
     /// The cache of the application's builds.
     pub(crate) fn cache(&self, application: ApplicationId) -> PathBuf {
         self.caches().join(application.to_string())
+    }
+
+    /// The current peers of instances with their own network.
+    pub(crate) fn peers(&self) -> PathBuf {
+        self.root.join("peers")
+    }
+
+    pub(crate) fn peers_of(&self, instance: InstanceId) -> PathBuf {
+        self.peers().join(instance.to_string())
     }
 
     /// The file that says which kind of sandbox worked here.
@@ -260,6 +269,16 @@ impl WorkDirectory {
     /// The run directory of the script that prepares kept paths.
     pub(crate) fn keep_run(&self) -> PathBuf {
         self.root.join("keep")
+    }
+
+    /// The run directory of the health check's command.
+    pub(crate) fn health_run(&self) -> PathBuf {
+        self.root.join("health")
+    }
+
+    /// The configuration of its image.
+    pub(crate) fn image_config(&self) -> PathBuf {
+        self.root.join("image.json")
     }
 
     /// The record of its kept paths.

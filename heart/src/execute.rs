@@ -76,6 +76,10 @@ pub(crate) struct Shared {
     pub(crate) shutdown: CancellationToken,
     pub(crate) attended: AttendedCommands,
     pub(crate) keep_locks: KeepLocks,
+    /// The first and the last port of instances.
+    pub(crate) instance_ports: (u16, u16),
+    /// Set once the machine masquerades the connections of own networks.
+    pub(crate) masquerades: std::sync::OnceLock<()>,
     events: mpsc::Sender<Event>,
     tasks: TaskTracker,
     /// The instances whose processes are being killed.
@@ -124,6 +128,8 @@ impl Executor {
             shutdown,
             attended: AttendedCommands::default(),
             keep_locks: KeepLocks::default(),
+            instance_ports: (*config.ports.start(), *config.ports.end()),
+            masquerades: std::sync::OnceLock::new(),
             events,
             tasks: TaskTracker::new(),
             kills: Mutex::default(),

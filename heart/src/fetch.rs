@@ -17,9 +17,10 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
-use common::assignment::PackageReference;
+use common::assignment::{PackageReference, Subject};
 use common::digest::Digest;
 use common::id::ApplicationId;
+use common::image::ImageSpec;
 use common::instance::{Failure, FailureCode};
 use host::{is_full, remove_if_present};
 use pacemaker_client::Client;
@@ -29,9 +30,11 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::crash_point::{Crash, CrashPoint};
-use crate::directories::Directories;
+use crate::directories::{Directories, WorkDirectory};
 use crate::disk_space::{DiskSpace, megabytes, shares_blocks};
 use crate::failure::{failure, failure_of};
+use crate::image::{StoredImage, UnpackTarget, unusable};
+use crate::sandbox::owners;
 pub(crate) use cache::PackageMetadata;
 
 /// Packages fetched and unpacked at once: enough to saturate the network and one core.
@@ -80,9 +83,62 @@ impl Lease {
         self.packages.directories.package(&self.digest).join("tree")
     }
 
+    /// Puts the files that a process of this runtime sees at `target`: those of its image, or else a copy of the tree.
+    /// Leaves nothing behind if it fails. Blocks.
+    pub(crate) fn lay_out(
+        &self,
+        image: Option<&ImageSpec>,
+        target: &Path,
+        subject: &Subject,
+        owner: Option<u32>,
+    ) -> Result<(), Failure> {
+        let deployed = package::time_of_deployment(subject);
+        let Some(image) = image else {
+            return self.copy_to(target, deployed, owner);
+        };
+        let room = self
+            .packages
+            .room(target.parent().expect("a copy has a name"))?;
+        let owners = owner.map(|root| owners(subject.application_id, root));
+        let unpack = UnpackTarget {
+            root: target,
+            owners,
+            room: room.left(),
+            deployed,
+        };
+        StoredImage::open(&self.tree(), image)
+            .and_then(|stored| stored.unpack(&unpack))
+            .map_err(|error| {
+                if let Err(error) = remove_if_present(target) {
+                    tracing::warn!(%error, "could not remove an incomplete image");
+                }
+                let cause = error.get_ref().and_then(|inner| inner.downcast_ref());
+                match cause {
+                    Some(UnpackError::LimitExceeded { limit, .. }) if *limit == unpack.room => {
+                        room.shortage(&format!("needs more than {}", megabytes(*limit)))
+                    }
+                    Some(UnpackError::StorageFull { .. }) => room.is_used_up(),
+                    _ => unusable(image, &error),
+                }
+            })
+    }
+
+    /// Copies the configuration of an image in the package to the directory of a process. Blocks.
+    pub(crate) fn save_config(
+        &self,
+        image: Option<&ImageSpec>,
+        directory: &WorkDirectory,
+    ) -> Result<(), Failure> {
+        image.map_or(Ok(()), |image| {
+            let saved = StoredImage::open(&self.tree(), image)
+                .and_then(|stored| stored.save_config(directory));
+            saved.map_err(|error| unusable(image, &error))
+        })
+    }
+
     /// Copies the tree to `target`, whose parent must exist, if enough disk space is left. Leaves nothing behind if it
     /// fails. Blocks.
-    pub(crate) fn copy_to(
+    fn copy_to(
         &self,
         target: &Path,
         deployed: SystemTime,

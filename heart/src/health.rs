@@ -8,6 +8,7 @@
 
 mod bind_option;
 mod check;
+mod command;
 mod probe;
 mod state;
 
@@ -22,17 +23,22 @@ use host::Backoff;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::directories::WorkDirectory;
 use crate::failure::failure;
 use crate::listening::{
     FIRST_LOOKS_EVERY, FIRST_LOOKS_FOR, LATER_LOOKS_EVERY, Listener, is_listened_on, listener,
     ports_of,
 };
+use crate::runs::Runs;
 use crate::shim::ProcessIdentity;
 use check::HealthCheck;
 pub(crate) use state::{HealthState, Verdict};
 
-/// The pause after the first health probe; it doubles each time, up to the manifest's interval.
+/// The pause after the first health probe; it doubles each time, up to the manifest's interval …
 const FIRST_PROBE_PAUSE: Duration = Duration::from_millis(5);
+
+/// … or up to this, because a deployment waits for it.
+const LAST_PROBE_PAUSE: Duration = Duration::from_secs(2);
 
 /// How long an application may listen only on other addresses: one that binds several of them binds them one right
 /// after the other.
@@ -55,9 +61,11 @@ pub(crate) enum StartCheck {
         /// The time limit.
         within: Span,
         /// The health check, if there is one.
-        health: Option<HealthCheck>,
+        health: Option<Box<HealthCheck>>,
         /// The usual option to set this program's address, if known.
         bind_option: Option<&'static str>,
+        /// The port that the program must listen on, if it has its own network.
+        own_port: Option<u16>,
     },
 }
 
@@ -68,10 +76,29 @@ impl StartCheck {
             Some(port) if !assigned.standalone => Self::Listens {
                 at: SocketAddr::new(address, port),
                 within: assigned.start_timeout,
-                health: HealthCheck::of(assigned),
+                health: HealthCheck::of(assigned).map(Box::new),
                 bind_option: bind_option::of(&assigned.runtime.program),
+                own_port: None,
             },
             Some(_) | None => Self::Lives(assigned.standalone_wait),
+        }
+    }
+
+    /// Adds what follows from the image and the own network of an instance.
+    pub(crate) fn add_container(
+        &mut self,
+        assigned: &AssignedInstance,
+        directory: &WorkDirectory,
+        runs: &Runs,
+    ) {
+        if let Self::Listens {
+            health, own_port, ..
+        } = self
+        {
+            *own_port = crate::image::own_port(assigned.network.as_ref(), directory);
+            *health = health
+                .take()
+                .or_else(|| HealthCheck::of_image(assigned, directory, runs).map(Box::new));
         }
     }
 
@@ -89,9 +116,10 @@ impl StartCheck {
                 within,
                 health,
                 bind_option,
+                own_port,
             } => {
                 let limit = Limit::of(*within);
-                let from_here = listens(*at, shim, limit, *bind_option).await?;
+                let from_here = listens((*at, *own_port), shim, limit, *bind_option).await?;
                 let Some(question) = health else {
                     return Ok(());
                 };
@@ -209,7 +237,7 @@ impl Limit {
 
 /// Waits until the instance listens at the right address. Returns the address at which this machine reaches it.
 async fn listens(
-    at: SocketAddr,
+    (at, own_port): (SocketAddr, Option<u16>),
     shim: &ProcessIdentity,
     limit: Limit,
     bind_option: Option<&str>,
@@ -236,8 +264,13 @@ async fn listens(
                     true => String::new(),
                     false => format!(", but on {}", others.join(" and ")),
                 };
+                let advice = own_port.map_or(
+                    "read the port from the variable PORT (or PM_PORT)",
+                    |_| "set `port` in the manifest, or with `pm deploy IMAGE --port`",
+                );
                 let text = format!(
-                    "the process is running, but did not listen on port {port} within {}{instead}: read the port from the variable PORT (or PM_PORT), or increase `start_timeout` in the manifest",
+                    "the process is running, but did not listen on port {} within {}{instead}: {advice}, or increase `start_timeout` in the manifest",
+                    own_port.unwrap_or(port),
                     limit.within
                 );
                 return Err(failure(FailureCode::NotListening, text));
@@ -259,7 +292,11 @@ async fn listens(
 }
 
 async fn answers(question: &HealthCheck, at: SocketAddr, limit: Limit) -> Result<(), Failure> {
-    let longest = question.spec.interval.duration().max(FIRST_PROBE_PAUSE);
+    let longest = question
+        .spec
+        .interval
+        .duration()
+        .clamp(FIRST_PROBE_PAUSE, LAST_PROBE_PAUSE);
     let mut backoff = Backoff::new(FIRST_PROBE_PAUSE, longest);
     loop {
         let left = limit.deadline.saturating_duration_since(Instant::now());

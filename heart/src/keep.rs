@@ -35,7 +35,7 @@ use crate::shim::{LogLimits, ProcessRecord, Secrets};
 
 use record::KeepRecord;
 
-pub(crate) use record::{has_stale_mounts, save_replaced, save_replaced_of_all};
+pub(crate) use record::{has_stale_mounts, note_volumes, save_replaced, save_replaced_of_all};
 pub(crate) use written::{check_no_lost_database, unkept_files};
 
 /// The time limit of one step: enough to copy a hundred gigabytes.
@@ -46,7 +46,7 @@ const STEP_LIMIT: Span = Span::seconds(3600);
 pub(crate) struct KeepLocks(Mutex<BTreeMap<ApplicationId, Arc<tokio::sync::Mutex<()>>>>);
 
 impl KeepLocks {
-    fn of(&self, application: ApplicationId) -> Arc<tokio::sync::Mutex<()>> {
+    pub(crate) fn of(&self, application: ApplicationId) -> Arc<tokio::sync::Mutex<()>> {
         let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         locks.retain(|_, lock| Arc::strong_count(lock) > 1);
         Arc::clone(locks.entry(application).or_default())
@@ -189,7 +189,7 @@ impl Keeping<'_> {
         let mut names = vec![self.keep.directory.clone()];
         for entry in fs::read_dir(self.data())? {
             let name = entry?.file_name().to_string_lossy().into_owned();
-            if !["", keep::SERVICE].contains(&service_of_directory(&name)) {
+            if !["", keep::SERVICE, common::image::VOLUMES].contains(&service_of_directory(&name)) {
                 names.push(name);
             }
         }

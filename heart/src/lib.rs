@@ -15,6 +15,7 @@
 //! | tasks of `execute` and `build` | one action | events |
 //! | `report` | the snapshot | the pacemaker |
 //! | `log_drains` | the assignment, the logs of instances | the receivers of drains, `report` |
+//! | `network` | the assignment | the forwarders of instances, by files; the firewall |
 //! | the journal's thread | changed entries | who waits for the disk |
 //!
 //! Decisions are made in [`plan`] and [`local`], which are pure. Applications run under [`shim`]s and do not notice
@@ -53,6 +54,7 @@ mod fetch;
 mod follow;
 mod health;
 mod http;
+mod image;
 mod instance_logs;
 mod keep;
 mod keep_lease;
@@ -61,6 +63,7 @@ mod kept_logs;
 mod listening;
 mod log_drains;
 mod metrics;
+mod network;
 mod removal;
 mod report;
 mod runs;

@@ -77,6 +77,23 @@ pub(crate) fn is_listened_on(port: u16) -> io::Result<bool> {
     Ok(!listening_sockets(port)?.is_empty())
 }
 
+/// The addresses at which a process listens on `port`, in the network of the calling thread. A socket that accepts both
+/// versions of IP counts as one for IPv4.
+pub(crate) fn listening_addresses(port: u16) -> io::Result<Vec<IpAddr>> {
+    let any = IpAddr::from(std::net::Ipv4Addr::UNSPECIFIED);
+    let address = |socket: &Socket| {
+        if socket.takes(any, true) {
+            any
+        } else {
+            socket.address.to_canonical()
+        }
+    };
+    Ok(socket_diag::listening_sockets(port)?
+        .iter()
+        .map(address)
+        .collect())
+}
+
 /// Checks whether requests to `address` reach one of the instance's sockets.
 fn place(own: &[Socket], address: IpAddr) -> Listener {
     let is_local = is_local(address);
@@ -101,7 +118,7 @@ fn listening_sockets(port: u16) -> io::Result<Vec<Socket>> {
 }
 
 fn listening_sockets_in_proc(port: u16) -> io::Result<Vec<Socket>> {
-    let mut found = read_tables()?;
+    let mut found = read_tables(std::process::id())?;
     found.retain(|(one, _)| *one == port);
     Ok(found.into_iter().map(|(_, socket)| socket).collect())
 }
@@ -109,19 +126,21 @@ fn listening_sockets_in_proc(port: u16) -> io::Result<Vec<Socket>> {
 /// The ports on which processes below `shim` listen. This reads all sockets of the machine, so use it only for error
 /// messages.
 pub(crate) fn ports_of(shim: &ProcessIdentity) -> BTreeSet<u16> {
-    let found = read_tables().unwrap_or_default();
+    let mut found = read_tables(shim.pid).unwrap_or_default();
+    found.retain(|(_, socket)| !crate::network::is_peer(socket.address));
     let sockets: Vec<Socket> = found.iter().map(|(_, socket)| *socket).collect();
     let own = own_sockets(&sockets, shim);
     let found = found.into_iter().filter(|(_, socket)| own.contains(socket));
     found.map(|(port, _)| port).collect()
 }
 
-/// All sockets in LISTEN, with their ports.
-fn read_tables() -> io::Result<Vec<(u16, Socket)>> {
+/// All sockets in LISTEN in the network of a process, with their ports.
+fn read_tables(pid: u32) -> io::Result<Vec<(u16, Socket)>> {
     let mut found = Vec::new();
     for table in TCP_TABLES {
         // The others come after these, and a busy machine has many thousands of them.
-        let listening = tcp_sockets(table)?.take_while(|socket| socket.state == TCP_LISTEN);
+        let listening = tcp_sockets(&table.replace("/proc", &format!("/proc/{pid}")))?
+            .take_while(|socket| socket.state == TCP_LISTEN);
         found.extend(listening.map(|socket| {
             let port = socket.local.port();
             let socket = Socket {

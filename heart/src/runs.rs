@@ -91,7 +91,17 @@ fn launch(
         Ok(Started::Running(record)) => Ok(record),
         Ok(Started::Failed { message }) => {
             let program = specification.arguments.first();
-            let text = diagnosis::explain(specification).map_or(message, |reason| {
+            // The explanations are about the node's system.
+            let has_image = specification
+                .sandbox
+                .as_ref()
+                .is_some_and(|sandbox| sandbox.image.is_some());
+            let reason = if has_image {
+                None
+            } else {
+                diagnosis::explain(specification)
+            };
+            let text = reason.map_or(message, |reason| {
                 let program = program.map_or("", String::as_str);
                 format!("could not start `{program}`: {reason}")
             });

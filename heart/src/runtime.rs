@@ -5,6 +5,7 @@
 //! `3.11` and `3.11.7`. So pacemakers only compare strings, and the node chooses the newest version that fits.
 
 mod go;
+mod image;
 mod java;
 mod language;
 mod node;
@@ -24,7 +25,7 @@ use common::assignment::AssignedInstance;
 use common::fetched_language::{self, FETCHED, FetchableLanguage};
 use common::id::PluginName;
 use common::instance::{Failure, FailureCode};
-use common::manifest::runtime::{LATEST, NODE, PYTHON};
+use common::manifest::runtime::{IMAGE, LATEST, NODE, PYTHON};
 
 use crate::directories::WorkDirectory;
 use crate::failure::{failure, failure_of};
@@ -43,6 +44,7 @@ const RUNTIMES: &[&dyn Runtime] = &[
     &php::Php,
     &java::Java,
     &go::Go,
+    &image::Image,
 ];
 
 /// All runtimes of this release, with those of managed servers.
@@ -115,9 +117,10 @@ impl Start<'_> {
                 common::launch::arguments(launch_command, self.port)
                     .map_err(|error| failure_of(FailureCode::LaunchFailed, &error))
             }
-            Program::Static { .. } | Program::Environment | Program::Unsupported => {
-                Err(self.nothing_to_run())
-            }
+            Program::Static { .. }
+            | Program::Image(_)
+            | Program::Environment
+            | Program::Unsupported => Err(self.nothing_to_run()),
         }
     }
 
@@ -290,6 +293,9 @@ pub fn offered() -> BTreeMap<PluginName, Vec<String>> {
                 .unwrap_or_default(),
         };
         versions.extend(fetchable(runtime.name()).map(|_| FETCHED.to_owned()));
+        if runtime.name() == IMAGE {
+            versions.extend(crate::image::abilities().map(|ability| ability.version().to_owned()));
+        }
         let name = PluginName::parse(runtime.name());
         (name.expect("our own names keep the rule"), versions)
     });

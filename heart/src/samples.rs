@@ -47,6 +47,7 @@ pub(crate) fn assignment(instances: Vec<AssignedInstance>) -> Assignment {
 /// An instance that should run a web server.
 pub(crate) fn instance(id: u64) -> AssignedInstance {
     AssignedInstance {
+        network: None,
         id: InstanceId(id),
         goal: InstanceGoal::Running,
         subject: subject(),
@@ -94,6 +95,9 @@ pub(crate) fn health() -> HealthSpec {
 /// A build with one command.
 pub(crate) fn build(job: u64) -> AssignedBuild {
     AssignedBuild {
+        network: None,
+        images: Vec::new(),
+        apt: Vec::new(),
         job: JobId(job),
         subject: subject(),
         source: package("source"),

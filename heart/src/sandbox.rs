@@ -11,11 +11,15 @@
 //! The heart plans a sandbox (`planner`) and writes it into the specification of a run. The process that will become
 //! the application builds it in its own namespaces and enters it (`Sandbox::enter`). A sandbox disappears with its
 //! last process, even if the heart or the shim was killed. Only the control group has to be removed.
+//!
+//! The sandbox of an image has the image as its root instead (`image`), and a range of users (`users`).
 
+mod apt;
 mod beside;
 mod build;
 mod data;
 mod group;
+mod image;
 mod kept;
 mod owner;
 mod planner;
@@ -24,6 +28,7 @@ mod quota;
 mod read_only;
 mod system;
 mod usage;
+mod users;
 
 use std::fs;
 use std::io;
@@ -37,10 +42,13 @@ use rustix::fs::Mode;
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 
-use crate::shim::ProcessIdentity;
+use crate::shim::{Network, ProcessIdentity};
 
+pub(crate) use apt::APT_LAYER;
 pub(crate) use data::DataDirectories;
 pub use group::{Group, LimitEvents};
+pub(crate) use image::name_of;
+pub use image::{ImageRoot, VolumeMount};
 pub use kept::KeptMounts;
 pub(crate) use kept::open_below;
 pub(crate) use owner::own_all;
@@ -49,6 +57,8 @@ pub(crate) use planner::{SandboxInputs, SandboxPlanner, Survey};
 pub(crate) use priority::Priority;
 pub(crate) use usage::{UsageMonitor, Usages};
 pub use usage::{in_words, size};
+pub use users::UserRange;
+pub(crate) use users::{FIRST_OFFSET, owners};
 
 /// The directory of `pm` itself and of the runtime's commands.
 const PLATFORM: &str = "/run/paasmaker";
@@ -98,6 +108,15 @@ pub struct Sandbox {
     /// The process whose sandbox this already is: a command beside an instance joins it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub beside: Option<ProcessIdentity>,
+    /// The image that [`files`](Self::files) contain, which is the root directory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image: Option<ImageRoot>,
+    /// The users of its own user namespace, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub users: Option<UserRange>,
+    /// Its own network; none if it uses the machine's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network: Option<Network>,
 }
 
 /// The files of a package.
@@ -152,21 +171,36 @@ impl Mount {
     }
 }
 
-/// Gives future children of the calling process their own PID namespace.
-///
-/// Without root, this needs a new user namespace, in which only the current user exists.
-pub(crate) fn begin() -> io::Result<()> {
-    if geteuid().is_root() {
-        return Ok(unshare(CloneFlags::CLONE_NEWPID)?);
-    }
-    let (user, group) = (Uid::effective(), Gid::effective());
-    unshare(CloneFlags::CLONE_NEWUSER | CloneFlags::CLONE_NEWPID)?;
-    fs::write("/proc/self/setgroups", "deny")?;
-    fs::write("/proc/self/uid_map", format!("{user} {user} 1"))?;
-    fs::write("/proc/self/gid_map", format!("{group} {group} 1"))
-}
-
 impl Sandbox {
+    /// Gives future children of the calling process their own PID namespace.
+    ///
+    /// Without root, this needs a new user namespace, in which only one user exists.
+    pub(crate) fn begin(&self) -> io::Result<()> {
+        if geteuid().is_root() {
+            return Ok(unshare(CloneFlags::CLONE_NEWPID)?);
+        }
+        let (user, group) = (Uid::effective().as_raw(), Gid::effective().as_raw());
+        let inside = self
+            .users
+            .as_ref()
+            .map_or((user, group), |users| (users.user, users.group));
+        unshare(CloneFlags::CLONE_NEWUSER | CloneFlags::CLONE_NEWPID)?;
+        fs::write("/proc/self/setgroups", "deny")?;
+        fs::write("/proc/self/uid_map", format!("{} {user} 1", inside.0))?;
+        fs::write("/proc/self/gid_map", format!("{} {group} 1", inside.1))
+    }
+
+    /// The user on the node as whom the processes start; none if the heart cannot change users.
+    pub(crate) fn process_user(&self) -> Option<u32> {
+        let of_range = self.users.as_ref().and_then(UserRange::user_on_node);
+        of_range.or(self.user)
+    }
+
+    /// True if the program is process 1 of its PID namespace.
+    pub(crate) fn runs_init(&self) -> bool {
+        self.beside.is_none() && self.image.as_ref().is_some_and(|image| image.is_init)
+    }
+
     /// Creates the control group and the disk quota.
     pub(crate) fn limit(&self) -> io::Result<()> {
         if self.beside.is_some() {
@@ -191,15 +225,17 @@ impl Sandbox {
         }
     }
 
-    /// Builds the sandbox around the calling process, and switches to the application's user.
+    /// Builds the sandbox around the calling process, and switches to the application's user. `users` is the user
+    /// namespace to enter.
     ///
     /// # Errors
     /// Says which part could not be set up.
-    pub(crate) fn enter(&self) -> io::Result<()> {
-        self.settle().map_err(said("could not build its sandbox"))
+    pub(crate) fn enter(&self, users: Option<&fs::File>) -> io::Result<()> {
+        self.settle(users)
+            .map_err(said("could not build its sandbox"))
     }
 
-    fn settle(&self) -> io::Result<()> {
+    fn settle(&self, users: Option<&fs::File>) -> io::Result<()> {
         // The umask of a system service may exclude all other users.
         rustix::process::umask(Mode::from_raw_mode(0o022));
         if let Some(group) = &self.group {
@@ -211,7 +247,12 @@ impl Sandbox {
             let apart =
                 CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWIPC | CloneFlags::CLONE_NEWCGROUP;
             unshare(apart).map_err(said("namespaces"))?;
-            self.build()?;
+            self.build(users)?;
+        }
+        if let Some(range) = &self.users {
+            return range
+                .enter(users)
+                .map_err(said("the users of its namespace"));
         }
         let Some(user) = self.user else {
             return Ok(());

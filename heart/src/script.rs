@@ -43,9 +43,15 @@ const PRELUDE: &str = "set -eE -o pipefail
 trap 'printf \"paasmaker: this command ended with status %s: %s\\n\" \"$?\" \"$BASH_COMMAND\" >&2' ERR
 ";
 
+/// The same for images, of which many have no bash.
+const IMAGE_PRELUDE: &str = "set -e\n";
+
 /// `environment_file FILE…`, for all scripts: writes the variables to files for programs that read them there, as JSON
 /// (which is also YAML) or as lines for a shell.
 const ENVIRONMENT_FILE: &str = include_str!("script/environment_file.sh");
+
+/// The command of a script that only executes its arguments. Images run them directly, because some have no shell.
+pub(crate) const EXECUTE: &str = "exec \"$@\"";
 
 /// Scripts to run, and their environment.
 #[derive(Debug)]
@@ -128,9 +134,19 @@ impl Scripts<'_> {
 
     fn specification(&self, script: &ShellScript) -> Result<Specification, Failure> {
         let path = self.run_directory.join("script.sh");
-        let user = self.sandbox.as_ref().and_then(|sandbox| sandbox.user);
+        let user = self.sandbox.as_ref().and_then(Sandbox::process_user);
+        let has_image = self
+            .sandbox
+            .as_ref()
+            .is_some_and(|sandbox| sandbox.image.is_some());
+        let is_direct = has_image && script.commands == [EXECUTE];
         let written = std::fs::create_dir_all(&self.run_directory)
-            .and_then(|()| write_script(&path, &text(script)))
+            .and_then(|()| {
+                write_script(
+                    &path,
+                    &text(if has_image { IMAGE_PRELUDE } else { PRELUDE }, script),
+                )
+            })
             .and_then(|()| own(&path, user));
         written.map_err(|error| {
             let text = format!("could not write the script: {error}");
@@ -146,10 +162,14 @@ impl Scripts<'_> {
         };
         Ok(Specification {
             instance: self.instance,
-            arguments: ["bash".to_owned(), script]
-                .into_iter()
-                .chain(self.arguments.iter().cloned())
-                .collect(),
+            arguments: [
+                if has_image { "/bin/sh" } else { "bash" }.to_owned(),
+                script,
+            ]
+            .into_iter()
+            .filter(|_| !is_direct)
+            .chain(self.arguments.iter().cloned())
+            .collect(),
             environment: self.environment.clone(),
             secrets: self.secrets.clone(),
             streams: None,
@@ -213,8 +233,12 @@ fn write_script(path: &Path, text: &str) -> io::Result<()> {
     host::create_private(path)?.write_all(text.as_bytes())
 }
 
-fn text(script: &ShellScript) -> String {
-    let mut text = format!("{ENVIRONMENT_FILE}{PRELUDE}");
+fn text(prelude: &str, script: &ShellScript) -> String {
+    let mut text = if prelude == PRELUDE {
+        format!("{ENVIRONMENT_FILE}{prelude}")
+    } else {
+        prelude.to_owned()
+    };
     for command in &script.commands {
         writeln!(text, "{command}").expect("writing to a String cannot fail");
     }
@@ -234,7 +258,7 @@ mod tests {
         };
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("script.sh");
-        write_script(&path, &text(&script)).unwrap();
+        write_script(&path, &text(PRELUDE, &script)).unwrap();
         let mode = std::fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         let output = Command::new("bash").arg(&path).output().unwrap();

@@ -21,17 +21,21 @@
 //!
 //! The shim of an exclusive instance also stops it when the instance's [`Lease`] expires.
 //!
-//! Plain synchronous code with one thread and `poll`, because a node runs a thousand of these. The shim never uses the
-//! network and never restarts anything: that is the heart's task.
+//! Plain synchronous code with one thread and `poll`, because a node runs a thousand of these. The shim never restarts
+//! anything: that is the heart's task. If the sandbox has its own network, a child of the shim forwards its
+//! connections (`network`).
 
 pub(crate) mod diagnosis;
 pub mod log;
 
 mod binary;
 mod fork;
+mod forwarder;
 mod init;
+mod interfaces;
 mod launch;
 mod lease;
+mod network;
 mod orphans;
 mod prepare;
 mod process;
@@ -44,6 +48,7 @@ mod start_request;
 mod streams;
 mod supervise;
 mod tree;
+mod users;
 
 use std::io;
 use std::process::ExitCode;
@@ -51,8 +56,10 @@ use std::process::ExitCode;
 use rustix::process::{Signal, pidfd_send_signal};
 
 pub use crate::clock::BootTime;
+pub(crate) use interfaces::{INTERFACE_PREFIX, SUBNET, find_tool, run_tool};
 pub use lease::{Lease, LeaseFile};
 pub use log::LogLimits;
+pub use network::{Network, PeerListener};
 pub use orphans::{call_off, kill_tree, kill_tree_of};
 pub use process::ProcessIdentity;
 pub(crate) use process::children;

@@ -316,6 +316,11 @@ impl Tasks {
             self.sync.assignments.clone(),
             self.ending.clone(),
         ));
+        tasks.spawn(crate::network::follow(
+            self.executor.directories.clone(),
+            self.sync.assignments.clone(),
+            self.ending.clone(),
+        ));
         tasks.spawn(self.sync.run());
         let mut outcome = tasks.join_next().await.unwrap_or(Ok(()));
         self.ending.cancel();

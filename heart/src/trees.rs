@@ -17,6 +17,7 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use common::assignment::AssignedInstance;
+use common::digest::Digest;
 use common::instance::Failure;
 use host::remove_if_present;
 
@@ -64,7 +65,14 @@ impl Trees {
         let digest = assigned.package.digest.as_str();
         let digest = &digest[..DIGEST_CHARACTERS.min(digest.len())];
         // The owner is in the name, because a change of the node's configuration changes the application's user.
-        let name = format!("{version}-{digest}-{}", owner.unwrap_or_default());
+        let mut name = format!("{version}-{digest}-{}", owner.unwrap_or_default());
+        if let Some(image) = assigned.runtime.image() {
+            // Types with the same image share a tree, unless they add different files.
+            let files = Digest::of(
+                format!("{:?}", (image.source.key(), &image.files, &image.user)).as_bytes(),
+            );
+            name = format!("{name}-{files}");
+        }
         let link = || {
             let _deciding = self.links.lock().unwrap_or_else(PoisonError::into_inner);
             remove_if_present(&directory.tree())?;

@@ -24,6 +24,7 @@ mod fresh;
 mod git;
 mod hooks;
 mod hostnames;
+mod images;
 mod imports;
 mod jobs;
 mod join;
@@ -41,6 +42,7 @@ mod peer;
 mod people;
 mod protocol;
 mod recovery;
+mod registries;
 mod replicas;
 mod reports;
 mod repositories;
@@ -162,6 +164,8 @@ pub(crate) struct Api {
     pub(crate) logins: Logins,
     /// Runs one-off commands, and seals the secrets of applications.
     pub(crate) one_offs: OneOffs,
+    /// Deploys newer images.
+    pub(crate) image_updates: crate::images::ImageUpdates,
     /// When the certificates of nodes expire.
     pub(crate) certificates: Certificates,
     /// This machine's key as a node.

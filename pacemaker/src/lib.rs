@@ -50,6 +50,7 @@ mod founding;
 mod hook;
 mod http;
 mod identity;
+mod images;
 mod instance_logs;
 mod leader;
 mod membership;

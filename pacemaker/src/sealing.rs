@@ -144,9 +144,11 @@ impl Sealer {
             if let Some(error) = failed.into_inner() {
                 return Err(error);
             }
+            credentials::forward(&mut known);
             *service = Hidden::new(Value::Object(known));
         }
-        for (name, value) in env {
+        let templates = credentials::take_templates(env);
+        for (name, value) in &mut *env {
             if let Some(filled) = credentials::fill(value, services) {
                 // The name of a database may appear in output, but its password may not.
                 if opened.borrow().iter().any(|text| filled.contains(text)) {
@@ -155,6 +157,7 @@ impl Sealer {
                 *value = filled;
             }
         }
+        credentials::fill_templates(templates, env, secrets);
         Ok(())
     }
 

@@ -187,6 +187,7 @@ async fn start_with(
         uses: TokenUses::default(),
         attempts: Attempts::default(),
         logins: Logins::default(),
+        image_updates: crate::images::ImageUpdates::new(proposer, &one_offs),
         one_offs,
         certificates: Certificates::default(),
         node_key: config.node_key.clone(),
@@ -236,6 +237,7 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
     let backups = BackupKeeper::new(proposer, &api.leader, one_offs, &api.packages);
     let services = ServiceDuty::new(proposer, one_offs.means(), &api.job_logs);
     tasks.spawn(duties.clone().run(services));
+    tasks.spawn(duties.clone().run(api.image_updates.clone()));
     tasks.spawn(duties.clone().run(repositories.clone()));
     tasks.spawn(duties.clone().run(AbandonedPreviews(repositories)));
     tasks.spawn(duties.clone().run(Upgrades(backups.clone())));

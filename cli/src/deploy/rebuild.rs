@@ -1,4 +1,4 @@
-//! `pm deploy --rebuild`: builds the source that the cluster has of the current version.
+//! `pm deploy --rebuild` and `--pull`: builds the source that the cluster has of the current version.
 
 use common::api::applications::{REBUILD, RebuildRequest};
 use common::id::ApplicationName;
@@ -6,7 +6,7 @@ use common::id::ApplicationName;
 use super::{DeployArguments, deploying, human, read_manifest, see_through};
 use crate::access::GlobalArguments;
 use crate::connection::{Connection, idempotency_key};
-use crate::error::CommandError;
+use crate::error::{CommandError, code};
 use crate::turn::in_turn;
 
 pub(super) async fn run(
@@ -19,6 +19,7 @@ pub(super) async fn run(
     let before = connection.application(&name).await?;
     let request = RebuildRequest {
         clean: arguments.clean,
+        pull: arguments.pull,
         promote: !arguments.no_promote,
     };
     let ask = async || {
@@ -29,7 +30,15 @@ pub(super) async fn run(
             .await)
     };
     let started = in_turn(connection, &name, !arguments.detach, ask).await?;
-    let started = started.map_err(connection.failed(&doing))?;
+    let started = match (started.map_err(connection.failed(&doing)), before.current) {
+        (Err(error), Some(version)) if error.code == code::UNCHANGED => {
+            let result = serde_json::json!({ "application": name, "version": version, "job": null, "urls": before.urls });
+            return connection.output.result(&result, |_| {
+                format!("Nothing has changed: version {version} has the newest images.")
+            });
+        }
+        (started, _) => started?,
+    };
     connection
         .progress
         .line("building the source of the current version again; no files are sent");

@@ -38,6 +38,9 @@ fn version(number: u64, state: VersionState, instances: &[u64]) -> VersionView {
         revision: None,
         is_untried: false,
         instance_types: vec![InstanceTypeView {
+            image: None,
+            interpolates: false,
+            port: None,
             name: "web".parse().unwrap(),
             quantity: 1,
             hostnames: Vec::new(),

@@ -54,7 +54,7 @@ const EXPECTED: [(&str, &[&str]); 40] = [
     (
         "dotcloud-every-key",
         &[
-            "`libxml2-dev` must be installed on the nodes",
+            "the Debian package `libxml2-dev`",
             "gunicorn --preload -w 8 -t 75",
             "MODE: \"production\"",
             "port `feed` of `engine` is not reachable",
@@ -129,7 +129,7 @@ const EXPECTED: [(&str, &[&str]); 40] = [
     (
         "thirty-every-key",
         &[
-            "`memcached` must be installed on the nodes",
+            "the Debian package `memcached`",
             "-r current/requirements/production.txt",
             "PYTHONPATH: \"/app/current/project/lib:/app/current/project\"",
             "GREETING: \"hello world\"",
@@ -158,7 +158,11 @@ fn folder(name: &str) -> PathBuf {
 
 /// All messages about a folder, and its manifest.
 fn said(name: &str) -> String {
-    match recognise(&folder(name), None, &[]) {
+    match recognise(
+        &folder(name),
+        None,
+        (&[], common::project::Approach::Language),
+    ) {
         Err(unknown) => unknown.to_string(),
         Ok(taken) => {
             let text = &taken.manifest;

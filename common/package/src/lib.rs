@@ -23,4 +23,4 @@ pub use error::{LargeFile, PackError};
 pub use git_ignored::GitIgnored;
 pub use left_out::{LeftOut, Reason};
 pub use pack::Packed;
-pub use unpack::{Limits, Summary, UnpackError, unpack};
+pub use unpack::{ImageTree, Limits, Owners, Summary, UnpackError, unpack};

@@ -4,6 +4,7 @@
 //! doubtful is an error: an archive that two programs could read differently is refused.
 
 mod archive;
+mod layer;
 mod layout;
 mod stream;
 
@@ -14,6 +15,7 @@ use std::time::{Duration, SystemTime};
 
 use archive::{Archive, EntryKind};
 use host::remove_if_present;
+pub use layer::{ImageTree, Owners};
 use layout::Layout;
 
 /// The limits on unpacking.
@@ -192,6 +194,7 @@ fn unpack_into(
             }
             EntryKind::SymbolicLink { target } => layout.add_symbolic_link(&entry.path, target)?,
             EntryKind::HardLink { target } => layout.add_hard_link(&entry.path, target)?,
+            EntryKind::Special { reason } => return Err(UnpackError::refused(&entry.path, reason)),
         }
     }
     layout.finish()

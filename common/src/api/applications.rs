@@ -216,6 +216,9 @@ pub struct SuggestedService {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RebuildRequest {
+    /// If true, look for newer images with the same tags. If there are none, the response is the error `unchanged`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pull: bool,
     /// If true, the build begins with an empty cache.
     #[serde(default)]
     pub clean: bool,
@@ -399,6 +402,15 @@ pub enum VersionState {
 pub struct InstanceTypeView {
     /// The name of the instance type.
     pub name: InstanceTypeName,
+    /// Its image with the digest, or its Dockerfile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image: Option<String>,
+    /// True if its variables refer to settings, as those of a compose file do.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub interpolates: bool,
+    /// The port on which it listens in its own network.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port: Option<u16>,
     /// The intended number of instances.
     pub quantity: u32,
     /// The hostnames from the manifest.

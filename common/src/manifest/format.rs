@@ -3,6 +3,7 @@
 //! Keys listed here are checked, suggested, and included in the JSON Schema. [`read`](super::read) evaluates them.
 
 pub(super) mod crons;
+pub(super) mod image;
 pub(super) mod plugins;
 
 use super::limits::{
@@ -98,6 +99,11 @@ static APPLICATION: Table = Table {
             Shape::Variables,
         ),
         Key::optional(
+            "apt",
+            "Debian packages to install for this application alone.",
+            Shape::List(&image::APT),
+        ),
+        Key::optional(
             "prepare",
             "How to build a version from its source; done once per version.",
             Shape::Map(&PREPARE),
@@ -158,6 +164,12 @@ static RELEASE: Table = Table {
             "commands",
             "The lines of one bash script that stops at the first failure.",
             Shape::List(&COMMANDS),
+        )
+        .unless("instance"),
+        Key::optional(
+            "instance",
+            "The instance type whose runtime and variables to use. Without commands, its own program runs once.",
+            Shape::Text(&rule::INSTANCE_TYPE_NAME),
         ),
         Key::optional(
             "timeout",
@@ -219,6 +231,29 @@ static INSTANCE: Table = Table {
             "standalone",
             "True if the processes have no port and receive no requests.",
             Shape::Boolean,
+        ),
+        Key::optional(
+            "port",
+            "The port on which the program listens. The instance gets its own network.",
+            Shape::Whole {
+                least: 1,
+                most: 65_535,
+            },
+        ),
+        Key::optional(
+            "public",
+            "False if only other instance types may reach this one.",
+            Shape::Boolean,
+        ),
+        Key::optional(
+            "aliases",
+            "More names by which other instance types reach this one.",
+            Shape::List(&image::ALIASES),
+        ),
+        Key::optional(
+            "after",
+            "The instance types that must be ready before this one starts.",
+            Shape::List(&image::AFTER),
         ),
         Key::optional(
             "exclusive",

@@ -4,6 +4,7 @@
 //! reported with its position, and never causes a panic.
 
 mod crons;
+mod image;
 mod runtime;
 mod scripts;
 
@@ -69,12 +70,35 @@ pub(super) fn read(root: &Node) -> Read<VersionSpec> {
     if let Some(paths) = application.get("keep") {
         keep(paths, &mut spec)?;
     }
+    add_build_of_system(application, &env, &mut spec)?;
     for (instance_type, node) in spec.instance_types.iter_mut().zip(items(root, "instances")) {
         if node.get("exclusive").is_some() {
             instance_type.exclusive = boolean(node, "exclusive")?;
         }
     }
     Ok(spec)
+}
+
+/// Adds what images and Debian packages need: a build, even without commands, and the service for volumes.
+fn add_build_of_system(
+    application: &Node,
+    env: &BTreeMap<String, String>,
+    spec: &mut VersionSpec,
+) -> Read<()> {
+    let apt = items(application, "apt")
+        .map(text)
+        .collect::<Read<Vec<_>>>()?;
+    for instance_type in &mut spec.instance_types {
+        instance_type.sandbox.has_apt = !apt.is_empty() && instance_type.runtime.image().is_none();
+    }
+    if !apt.is_empty() || spec.images().next().is_some() {
+        let prepare = spec.prepare.get_or_insert_default();
+        (prepare.apt, prepare.env) = (apt, env.clone());
+    }
+    spec.store_volumes().then_some(()).ok_or(UnreadableValue {
+        place: application.place,
+        expected: "no service `image-volumes` next to volumes, which are stored under this name",
+    })
 }
 
 /// Adds the kept paths, and the service that stores them.
@@ -126,6 +150,7 @@ fn prepare(application: &Node, env: &BTreeMap<String, String>) -> Read<Option<Pr
             .transpose()?
             .flatten(),
         scripts,
+        apt: Vec::new(),
         env: env.clone(),
         is_clean: false,
     }))
@@ -137,6 +162,10 @@ fn release(node: &Node, env: &BTreeMap<String, String>) -> Read<ReleaseSpec> {
         script: ShellScript {
             commands: commands.collect::<Read<_>>()?,
         },
+        instance_type: node
+            .get("instance")
+            .map(|node| name(node, InstanceTypeName::parse))
+            .transpose()?,
         timeout: span(node, "timeout", RELEASE_TIMEOUT)?,
         env: env.clone(),
     })
@@ -152,10 +181,17 @@ fn instance_type(
     let mut merged = env.clone();
     merged.extend(variables(node)?);
     let standalone = boolean(node, "standalone")?;
+    let name = name(need(node, "name")?, InstanceTypeName::parse)?;
+    let runtime = runtime::program(launch, &name)?;
+    let (start_timeout, grace) = match runtime.image() {
+        Some(_) => (crate::image::START_TIMEOUT, crate::image::STOP_GRACE),
+        None => (default::START_TIMEOUT, StopSpec::default().grace),
+    };
     Ok(InstanceTypeSpec {
-        name: name(need(node, "name")?, InstanceTypeName::parse)?,
+        name,
         quantity: whole(node, "quantity", default::QUANTITY)?,
-        runtime: runtime::program(launch)?,
+        runtime,
+        sandbox: image::sandbox(node)?,
         startup: scripts(node, "startup", directory)?,
         placement: node
             .get("placement")
@@ -168,9 +204,7 @@ fn instance_type(
         leased: boolean(node, "exclusive")?,
         env: merged,
         health: node.get("health").map(health).transpose()?,
-        stop: node
-            .get("stop")
-            .map_or_else(|| Ok(StopSpec::default()), stop)?,
+        stop: stop(node.get("stop"), grace)?,
         limits: node
             .get("limits")
             .map_or_else(|| Ok(Limits::default()), limits)?,
@@ -184,12 +218,9 @@ fn instance_type(
                 .map_or(Ok(false), |https| boolean(https, "redirect"))?,
             hsts: optional_span(node.get("https"), "hsts")?,
         },
-        start_timeout: parameters.map_or(Ok(default::START_TIMEOUT), |parameters| {
-            span(parameters, "start_timeout", default::START_TIMEOUT)
-        })?,
-        standalone_wait: parameters.map_or(Ok(default::STANDALONE_WAIT), |parameters| {
-            span(parameters, "standalone_wait", default::STANDALONE_WAIT)
-        })?,
+        start_timeout: optional_span(parameters, "start_timeout")?.unwrap_or(start_timeout),
+        standalone_wait: optional_span(parameters, "standalone_wait")?
+            .unwrap_or(default::STANDALONE_WAIT),
         // Without a port, there is nothing to request.
         crons: crons::crons(node)?
             .into_iter()
@@ -231,21 +262,17 @@ fn health(node: &Node) -> Read<HealthSpec> {
     })
 }
 
-fn stop(node: &Node) -> Read<StopSpec> {
-    let usual = StopSpec::default();
-    let signal = match node.get("signal") {
-        None => usual.signal,
-        Some(signal) => {
-            let text = text(signal)?;
-            stop_signal(text.strip_prefix("SIG").unwrap_or(&text)).ok_or(UnreadableValue {
-                place: signal.place,
-                expected: "a signal",
-            })?
-        }
+fn stop(node: Option<&Node>, grace: Span) -> Read<StopSpec> {
+    let signal = match node.and_then(|node| node.get("signal")) {
+        None => StopSpec::default().signal,
+        Some(signal) => StopSignal::parse(&text(signal)?).ok_or(UnreadableValue {
+            place: signal.place,
+            expected: "a signal",
+        })?,
     };
     Ok(StopSpec {
         signal,
-        grace: span(node, "grace", usual.grace)?,
+        grace: optional_span(node, "grace")?.unwrap_or(grace),
     })
 }
 
@@ -270,19 +297,6 @@ fn amount<T>(node: &Node, key: &str, parse: fn(&str) -> Option<T>) -> Read<Optio
         place: value.place,
         expected: "a quantity",
     })
-}
-
-fn stop_signal(name: &str) -> Option<StopSignal> {
-    match name {
-        "TERM" => Some(StopSignal::Term),
-        "INT" => Some(StopSignal::Int),
-        "QUIT" => Some(StopSignal::Quit),
-        "HUP" => Some(StopSignal::Hup),
-        "USR1" => Some(StopSignal::Usr1),
-        "USR2" => Some(StopSignal::Usr2),
-        "KILL" => Some(StopSignal::Kill),
-        _ => None,
-    }
 }
 
 fn service(node: &Node) -> Read<ServiceSpec> {

@@ -253,7 +253,7 @@ pub(super) static VARIABLE: Rule = Rule {
 };
 
 /// Nothing to add to `expected`.
-fn because(kept: bool) -> Result<(), String> {
+pub(super) fn because(kept: bool) -> Result<(), String> {
     if kept { Ok(()) } else { Err(String::new()) }
 }
 

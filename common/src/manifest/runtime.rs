@@ -24,6 +24,9 @@ pub const PHP: &str = "paasmaker.runtime.php";
 /// Runs programs built with a version of Go that the node has.
 pub const GO: &str = "paasmaker.runtime.go";
 
+/// Runs a container image.
+pub const IMAGE: &str = "paasmaker.runtime.image";
+
 /// Runtime names of 2013, and the runtimes that replace them.
 const FORMER: [(&str, &str); 2] = [
     ("paasmaker.runtime.node.nvm", NODE),
@@ -75,6 +78,10 @@ pub(super) const RUNTIMES: &[KnownPlugin] = &[
         parameters: Parameters::Table(&PROGRAM),
     },
     KnownPlugin {
+        name: IMAGE,
+        parameters: Parameters::Table(&super::format::image::PARAMETERS),
+    },
+    KnownPlugin {
         name: FORMER[0].0,
         parameters: Parameters::Table(&PROGRAM),
     },
@@ -104,7 +111,7 @@ const START_TIMEOUT: Key = Key::optional(
     "How long the program may take until it listens on its port; 20 seconds by default.",
     Shape::Text(&rule::UP_TO_AN_HOUR),
 );
-const STANDALONE_WAIT: Key = Key::optional(
+pub(super) const STANDALONE_WAIT: Key = Key::optional(
     "standalone_wait",
     "How long a standalone process must run until it is considered started; 5 seconds by default.",
     Shape::Text(&rule::UP_TO_AN_HOUR),

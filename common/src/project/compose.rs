@@ -1,4 +1,11 @@
-//! `docker-compose.yml`: processes, variables and databases.
+//! Compose files. A project with a known language only takes its processes, variables and databases from one, which
+//! this file does. Otherwise, the whole file is the application: read `application`, then `service`.
+
+mod application;
+mod databases;
+mod mounts;
+mod service;
+mod variables;
 
 use super::Source;
 use super::database::Database;
@@ -8,6 +15,9 @@ use crate::launch::quoted;
 use crate::manifest::foreign;
 use crate::manifest::service::POSTGRES;
 use crate::manifest::tree::{Entry, Node};
+
+pub(super) use application::draft;
+pub use variables::ComposeSettings;
 
 /// The names of the file, in the order in which Docker looks for them.
 pub(super) const FILES: [&str; 4] = [
@@ -97,6 +107,26 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
         add_service((name, service), image.as_ref(), &why, draft);
     }
     settle_web((file, services), image, draft);
+}
+
+/// Adds only the databases of the file, if it exists.
+pub(super) fn add_databases(source: &Source<'_>, draft: &mut Draft) {
+    let Some((file, text)) = FILES
+        .iter()
+        .find_map(|file| Some((*file, source.text(file)?)))
+    else {
+        return;
+    };
+    if let Ok((root, _)) = foreign(&text) {
+        add_images(
+            source,
+            (file, root.get("services").unwrap_or(&root).entries()),
+            draft,
+        );
+    }
+    draft.notice(format!(
+        "only the databases of {file} are used: `pm deploy --compose` runs all of its services"
+    ));
 }
 
 /// Makes sure that the workers do not run without the service that gets the requests.
@@ -220,6 +250,9 @@ fn add_service(
         return;
     };
     let mut process = Process::new(name, program, why);
+    if let Some(image) = image.filter(|_| service.get("command").is_none() && is_public(service)) {
+        process.keys.clone_from(&image.keys);
+    }
     process.is_worker = !is_public(service);
     for (name, value) in variables(service.get("environment")) {
         match value {

@@ -13,7 +13,7 @@ pub const SERVICES_MAX: usize = 8;
 pub const SERVICE_VARIABLES_MAX_BYTES: usize = 16 * 1024;
 
 /// The endings of variables that belong to a host's variable, and their credentials. Longer endings come first.
-const PARTS: [(&str, &str); 10] = [
+pub(super) const PARTS: [(&str, &str); 10] = [
     ("PORT", "{port}"),
     ("USERNAME", "{username}"),
     ("USER", "{username}"),
@@ -94,7 +94,13 @@ impl Database {
                     .and_then(|rest| rest.split([':', '/', '?']).next());
                 // One for tests must not lead to the live tables, which tests drop.
                 if self.is_host(host) && !variable.contains("TEST") {
-                    self.set(variable, &self.url_template(scheme));
+                    let options = rest.split_once('?').filter(|_| {
+                        self.plugin != REDIS && !scheme.starts_with("jdbc:") && !value.contains('$')
+                    });
+                    let options = options
+                        .map(|(_, options)| format!("?{options}"))
+                        .unwrap_or_default();
+                    self.set(variable, &(self.url_template(scheme) + &options));
                 }
             } else if let Some(prefix) = ["HOSTNAME", "HOST", "SERVER"]
                 .iter()

@@ -1,9 +1,10 @@
-//! `Dockerfile`s that begin with the official image of a language. Others are built for a system of their own, but
-//! programs here use that of the nodes.
+//! `Dockerfile`s that begin with the official image of a language. They are translated, and run on the system of the
+//! nodes. Others are built with `buildah` (`image`).
 
 mod command;
 mod copy;
 mod file;
+pub(super) mod image;
 mod layout;
 
 use std::collections::BTreeMap;
@@ -68,6 +69,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     known.insert("HOME".to_owned(), layout.here.clone());
     known.insert("PATH".to_owned(), "/usr/local/bin:/usr/bin:/bin".to_owned());
     draft.language = Some(language);
+    draft.is_translated = true;
     for instruction in &instructions {
         carry(instruction, &mut layout, &mut known, source, draft);
     }
@@ -79,7 +81,14 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         port.as_deref().unwrap_or(USUAL_PORT),
     );
     let why = format!("{FILE}:{}", program.line);
-    if !has_port {
+    let fixed = port
+        .as_deref()
+        .unwrap_or(USUAL_PORT)
+        .trim()
+        .parse::<u16>()
+        .ok()
+        .filter(|_| !has_port && exposed.is_some() && source.may_fix_port());
+    if !has_port && fixed.is_none() {
         draft.notice(format!(
             "{why} does not say which port it listens on: here the number is in PORT, and differs each time"
         ));
@@ -89,6 +98,9 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         None => text,
     };
     draft.serve(Program::Shell(text), &why);
+    if let Some((port, process)) = fixed.zip(draft.processes.last_mut()) {
+        process.keys.insert("port", port.into());
+    }
     true
 }
 
@@ -138,7 +150,10 @@ fn carry(
         }
         "WORKDIR" => layout.go_to(&expand(rest, known)),
         "RUN" => {
-            let is_python = draft.language.as_ref().is_some_and(|one| one.plugin == runtime::PYTHON);
+            let is_python = draft
+                .language
+                .as_ref()
+                .is_some_and(|one| one.plugin == runtime::PYTHON);
             let has_environment = draft.prepare.iter().any(|known| known.text == ENVIRONMENT);
             let text = layout.moved(&shell(rest));
             if is_python && !has_environment && text.contains("pip") {
@@ -146,6 +161,7 @@ fn carry(
             }
             let (command, is_whole) = carried(&text);
             if !is_whole {
+                draft.is_translated = false;
                 draft.notice(format!(
                     "{why} changes the system (`{}`), but programs use the system of the nodes: install it there",
                     rest.chars().take(80).collect::<String>()
@@ -156,10 +172,13 @@ fn carry(
             }
         }
         "COPY" | "ADD" => copy::add(rest, layout, source, draft, &why),
-        "VOLUME" => draft.notice(format!(
-            "{why}: data written to {rest} is lost at the next deployment: let the program write below its own directory, and run `pm keep APP PATH`"
+        "VOLUME" => {
+            draft.is_translated = false;
+            draft.notice(format!( "{why}: data written to {rest} is lost at the next deployment: let the program write below its own directory, and run `pm keep APP PATH`" ));
+        }
+        "HEALTHCHECK" => draft.notice(format!(
+            "{why}: write `health: {{path: …}}` in the manifest"
         )),
-        "HEALTHCHECK" => draft.notice(format!("{why}: write `health: {{path: …}}` in the manifest")),
         _ => {}
     }
 }

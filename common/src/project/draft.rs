@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::DetectedProject;
+use serde_json::Value;
+
 use super::database::{self, Database};
+use super::{ComposeSettings, DetectedProject};
 use crate::keep::KeptPath;
 use crate::manifest::{runtime, service, variable_name};
 
@@ -25,6 +27,14 @@ pub(super) struct Draft {
     pub(super) processes: Vec<Process>,
     /// The databases.
     pub(super) databases: Vec<Database>,
+    /// The Debian packages, each with the file that it comes from.
+    pub(super) apt: BTreeMap<String, String>,
+    /// The type whose program runs once before a version becomes current.
+    pub(super) release_type: Option<String>,
+    /// The settings that a compose file needs.
+    pub(super) settings: ComposeSettings,
+    /// True if a `Dockerfile` was carried over completely.
+    pub(super) is_translated: bool,
     /// Variables for all processes.
     pub(super) env: BTreeMap<String, String>,
     /// Workers that must not run unless a process for requests is found too, and the reason why that is missing.
@@ -73,7 +83,12 @@ pub(super) struct Process {
     pub(super) crons: Vec<Cron>,
     /// The signal that stops it, and the seconds until it is killed.
     pub(super) stop: Option<(String, u32)>,
+    /// Other keys of the type.
+    pub(super) keys: Keys,
 }
+
+/// Keys of a manifest with their values.
+pub(super) type Keys = BTreeMap<&'static str, Value>;
 
 /// A command on a schedule.
 #[derive(Clone, Debug)]
@@ -93,6 +108,8 @@ pub(super) enum Program {
     Files(String),
     /// No program: PHP serves the pages in this directory.
     Pages(String),
+    /// An image, with the parameters of its runtime.
+    Image(Keys),
 }
 
 /// The placeholder for the application's name in notices.
@@ -115,6 +132,7 @@ impl Process {
             env: BTreeMap::new(),
             crons: Vec::new(),
             stop: None,
+            keys: Keys::new(),
         }
     }
 
@@ -159,6 +177,10 @@ impl Draft {
             release: Vec::new(),
             processes: Vec::new(),
             databases: Vec::new(),
+            apt: BTreeMap::new(),
+            release_type: None,
+            settings: ComposeSettings::default(),
+            is_translated: false,
             env: BTreeMap::new(),
             waiting: None,
             refusal: None,
@@ -248,7 +270,11 @@ impl Draft {
             ));
         }
         let sleeping = self.processes.iter();
-        let sleeping = sleeping.filter(|process| process.is_worker && process.quantity == Some(0));
+        let sleeping = sleeping.filter(|process| {
+            process.is_worker
+                && process.quantity == Some(0)
+                && self.release_type.as_ref() != Some(&process.name)
+        });
         let sleeping: Vec<String> = sleeping.map(|one| format!("{}=1", one.name)).collect();
         if !sleeping.is_empty() {
             self.notice(format!(
@@ -263,6 +289,7 @@ impl Draft {
                 .map(|notice| with_name(notice, &self.name))
                 .collect(),
             manifest: super::write::manifest(&self),
+            settings: self.settings,
         }
     }
 
@@ -273,6 +300,12 @@ impl Draft {
             reasons.push(format!(
                 "{}: {name}, version {}",
                 language.why, language.version
+            ));
+        }
+        for (name, why) in &self.apt {
+            reasons.push(format!(
+                "{why}: the Debian package `{}`",
+                name.trim_end_matches('?')
             ));
         }
         for command in self.prepare.iter().chain(&self.release) {
@@ -286,6 +319,10 @@ impl Draft {
                 Program::Shell(text) => format!("{why}: `{name}` runs `{text}`"),
                 Program::Files(root) => format!("{why}: the files in `{root}` are served"),
                 Program::Pages(root) => format!("{why}: PHP serves the pages in `{root}`"),
+                Program::Image(keys) => match keys.get("image").and_then(Value::as_str) {
+                    Some(image) => format!("{why}: `{name}` runs the image {image}"),
+                    None => format!("{why}: `{name}` is built with buildah"),
+                },
             });
         }
         for Database {

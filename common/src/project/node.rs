@@ -150,7 +150,7 @@ fn add_cleanup(
         .iter()
         .filter_map(|process| match &process.program {
             Program::Shell(command) => Some(command.as_str()),
-            Program::Files(_) | Program::Pages(_) => None,
+            Program::Image(_) | Program::Files(_) | Program::Pages(_) => None,
         });
     let commands: Vec<&str> = commands
         .chain(draft.release.iter().map(|command| command.text.as_str()))

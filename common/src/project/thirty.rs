@@ -54,7 +54,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> Result<bool, Unknow
         )));
     }
     let configuration = Configuration::of(entries);
-    configuration.tell(draft);
+    configuration.tell(source, draft);
     move_source(draft, "current", FILE);
     let server = configuration.server(source, draft)?;
     configuration.add_python(source, draft, server.as_ref());
@@ -102,7 +102,7 @@ impl Configuration {
     }
 
     /// Reports what is not carried over.
-    fn tell(&self, draft: &mut Draft) {
+    fn tell(&self, source: &Source<'_>, draft: &mut Draft) {
         for entry in &self.entries {
             let place = format!("{FILE}:{}", entry.line);
             if entry.is("environment", "systempackages") {
@@ -111,8 +111,7 @@ impl Configuration {
                     .split([',', ' '])
                     .filter(|name| !name.is_empty())
                 {
-                    draft.warn(format!( "{place}: `{package}` must be installed on the nodes: ask their administrator to run `apt-get install {package}`"
-                    ));
+                    super::apt::add(package, &place, source, draft);
                 }
             } else if entry.is("environment", "python_version") {
                 draft.notice(format!(

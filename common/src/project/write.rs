@@ -47,6 +47,15 @@ fn application(text: &mut String, draft: &Draft) -> fmt::Result {
         )?;
     }
     variables(text, "  ", &draft.env)?;
+    if !draft.apt.is_empty() {
+        writeln!(text, "  apt:")?;
+    }
+    for (name, why) in &draft.apt {
+        writeln!(text, "    - {}   # {why}", quoted(name))?;
+    }
+    if let Some(name) = &draft.release_type {
+        writeln!(text, "  release: {{instance: {}}}", quoted(name))?;
+    }
     if !draft.prepare.is_empty() {
         writeln!(text, "  prepare:")?;
         if let Some(Language {
@@ -81,6 +90,9 @@ fn instances(text: &mut String, draft: &Draft) -> fmt::Result {
         }
         if process.is_worker {
             writeln!(text, "    standalone: true")?;
+        }
+        for (key, value) in &process.keys {
+            writeln!(text, "    {key}: {value}")?;
         }
         variables(text, "    ", &process.env)?;
         if !process.startup.is_empty() {
@@ -147,6 +159,16 @@ fn runs(text: &mut String, process: &Process, language: Option<&Language>) -> fm
             (own, "document_root", root.clone())
         }
         Program::Shell(command) => (None, "launch_command", launched(command)),
+        Program::Image(keys) => {
+            writeln!(
+                text,
+                "    runtime:\n      plugin: {}\n      version: 1\n      parameters:",
+                runtime::IMAGE
+            )?;
+            return keys
+                .iter()
+                .try_for_each(|(key, value)| writeln!(text, "        {key}: {value}"));
+        }
     };
     let language = language.map(|language| (language.plugin, language.version.as_str()));
     let (plugin, version) = own.or(language).unwrap_or((runtime::SHELL, "1"));
@@ -158,7 +180,7 @@ fn runs(text: &mut String, process: &Process, language: Option<&Language>) -> fm
     // The same as on Heroku: some applications load slowly, especially during a build.
     let limit = match (program, process.is_worker) {
         (Program::Shell(_), false) => ", start_timeout: 60s",
-        (Program::Shell(_) | Program::Files(_) | Program::Pages(_), _) => "",
+        _ => "",
     };
     writeln!(
         text,

@@ -21,6 +21,8 @@ pub(crate) fn taken_on(
         paths: &paths,
         read: &read,
         runtimes,
+        parse_variables: |_| Ok(BTreeMap::new()),
+        approach: common::project::Approach::Language,
     };
     recognise("My shop!", &source)
 }

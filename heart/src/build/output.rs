@@ -58,6 +58,12 @@ impl Forwarder {
         }
     }
 
+    /// Skips the output that exists now, which an earlier step of the build has sent.
+    pub(super) fn skipping_earlier(mut self) -> Self {
+        self.read = log::length(&self.log_directory).unwrap_or(0);
+        self
+    }
+
     /// Continues after what the job's log already has.
     pub(super) async fn behind_the_rest(mut self) -> Self {
         self.append(&Bytes::new()).await;

@@ -1,6 +1,6 @@
 //! Starts a one-off command beside a running instance, in its sandbox.
 
-use std::io;
+use crate::directories::WorkDirectory;
 
 use common::assignment::AssignedInstance;
 use common::id::InstanceId;
@@ -20,36 +20,46 @@ impl Shared {
         assigned: &AssignedInstance,
         one_off: OneOff,
     ) -> Result<ProcessRecord, Failure> {
-        let run_directory = self.directories.instance(inputs).run();
-        let read = move || {
-            let stored = StoredSpecification::read(&run_directory)?;
-            let process = ProcessRecord::read(&run_directory)?;
-            Ok((stored.specification, process))
-        };
-        let found: io::Result<_> = tokio::task::spawn_blocking(read)
-            .await
-            .unwrap_or_else(|error| Err(io::Error::other(error)));
-        let (theirs, process) = match found {
-            Ok((theirs, Some(process))) if process.application.is_alive() => (theirs, process),
-            Ok(_) | Err(_) => {
-                let text = format!("instance {inputs} is not running");
-                return Err(failure(FailureCode::LaunchFailed, text));
-            }
-        };
         let own = self.directories.instance(assigned.id);
+        let Some(theirs) = Specification::beside(&self.directories.instance(inputs)).await else {
+            return Err(failure(
+                FailureCode::LaunchFailed,
+                format!("instance {inputs} is not running"),
+            ));
+        };
         let specification = Specification {
             instance: assigned.id,
             arguments: one_off.command,
             secrets: environment::secrets_of(assigned),
             streams: Some(one_off.streams),
             log_directory: own.log(),
-            lease: None,
-            sandbox: theirs.sandbox.map(|sandbox| Sandbox {
-                beside: Some(process.application),
-                ..sandbox
-            }),
             ..theirs
         };
         self.runs.launch(specification, own.run()).await
+    }
+}
+
+impl Specification {
+    /// The specification of a running instance, for another process in its sandbox; none if it is not running.
+    pub(crate) async fn beside(instance: &WorkDirectory) -> Option<Self> {
+        let run_directory = instance.run();
+        let read = move || {
+            let theirs = StoredSpecification::read(&run_directory)
+                .ok()?
+                .specification;
+            let process = ProcessRecord::read(&run_directory)
+                .ok()?
+                .filter(|one| one.application.is_alive())?;
+            let sandbox = theirs.sandbox.map(|sandbox| Sandbox {
+                beside: Some(process.application),
+                ..sandbox
+            });
+            Some(Self {
+                lease: None,
+                sandbox,
+                ..theirs
+            })
+        };
+        tokio::task::spawn_blocking(read).await.ok()?
     }
 }

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
-use common::assignment::AssignedInstance;
+use common::application::StopSignal;
+use common::assignment::{AssignedInstance, service_of_directory};
 use common::id::ApplicationId;
+use common::image::VOLUMES;
 use common::instance::{Failure, FailureCode};
 use tokio_util::sync::CancellationToken;
 
@@ -16,12 +18,15 @@ use crate::directories::WorkDirectory;
 use crate::ending;
 use crate::environment::{self, ProcessPaths};
 use crate::failure::{failure, failure_of};
-use crate::health::StartCheck;
+
+use crate::image::{ContainedProcess, own_port};
 use crate::keep::{self, Keeping};
 use crate::local::journal::Written;
 use crate::local::{Event, FENCE_GRACE};
 use crate::runtime::{NodeRuntime, Start};
-use crate::sandbox::{DataDirectories, KeptMounts, Mount, PM, Priority, Sandbox, SandboxInputs};
+use crate::sandbox::{
+    DataDirectories, KeptMounts, Mount, PM, Priority, Sandbox, SandboxInputs, UserRange,
+};
 use crate::script::{STARTUP_LIMIT, Scripts};
 use crate::shared_directories;
 use crate::shim::{Lease, ProcessRecord, Secrets, Specification, Streams};
@@ -112,8 +117,7 @@ impl Executor {
         self.spawn(async move {
             let instance = launch.assigned.id;
             let run = launch.run;
-            let address = *executor.address.borrow();
-            let check = StartCheck::of(&launch.assigned, launch.port, address);
+            let check = executor.start_check(&launch.assigned, launch.port);
             let (port, has_served) = (launch.port, launch.has_served);
             let outcome = executor.start(launch).await;
             if let Err(failure) = &outcome
@@ -152,6 +156,7 @@ struct PreparedLaunch {
     arguments: Vec<String>,
     sandbox: Option<Sandbox>,
     lease: Option<Lease>,
+    stop_signal: StopSignal,
 }
 
 impl Shared {
@@ -160,7 +165,14 @@ impl Shared {
         let assigned = &launch.assigned;
         let user = self.owner(assigned.home.as_deref(), &assigned.subject)?;
         shared_directories::check(&assigned.shared_directories, user).await?;
+        if let Some(network) = assigned.network.as_ref().filter(|network| {
+            !network.after.is_empty() && launch.one_off.is_none() && !launch.has_served
+        }) {
+            self.wait_for_peers(assigned.id, network, &launch.cancelled)
+                .await?;
+        }
         let mut prepared = self.prepare(&launch)?;
+        self.add_container(&launch, &mut prepared).await?;
         if launch.one_off.is_none() {
             crate::instance_logs::describe(&self.directories, assigned);
         }
@@ -190,6 +202,18 @@ impl Shared {
         let begin = std::time::Instant::now();
         let run_directory = prepared.directory.run();
         let mut specification = prepared.process(assigned);
+        let image = assigned
+            .runtime
+            .image()
+            .filter(|_| launch.one_off.is_none());
+        if let Some((image, root)) = image.zip(
+            specification
+                .sandbox
+                .as_mut()
+                .and_then(|one| one.image.as_mut()),
+        ) {
+            root.is_init = !image.has_init;
+        }
         specification.streams = launch.one_off.map(|one_off| one_off.streams);
         let process = self.runs.launch(specification, run_directory).await?;
         self.metrics.note_spawn(begin.elapsed());
@@ -201,10 +225,12 @@ impl Shared {
         let directory = self.directories.instance(assigned.id);
         let home = self.planner.home(assigned.home.as_deref());
         let places = ProcessPaths::of(home, &directory);
-        let mut environment =
-            environment::of_instance(assigned, launch.port, &self.node_tags, &places);
+        let port = launch
+            .port
+            .map(|allocated| own_port(assigned.network.as_ref(), &directory).unwrap_or(allocated));
+        let mut environment = environment::of_instance(assigned, port, &self.node_tags, &places);
         let runtime = NodeRuntime::of(&assigned.runtime)?;
-        let arguments = self.arguments(launch, &runtime)?;
+        let arguments = self.arguments(launch, &runtime, port)?;
         runtime.add_to(&mut environment, &directory, home.is_some())?;
         let user = self.owner(home, &assigned.subject)?;
         let data = DataDirectories {
@@ -254,11 +280,71 @@ impl Shared {
             arguments,
             sandbox,
             lease: self.lease_of(assigned),
+            stop_signal: assigned.stop.signal,
         })
     }
 
+    /// Adds the image and the own network of a process, if it has them.
+    async fn add_container(
+        &self,
+        launch: &Launch,
+        prepared: &mut PreparedLaunch,
+    ) -> Result<(), Failure> {
+        let assigned = &launch.assigned;
+        if launch.is_client() {
+            // The files of volumes belong to many users, which backups must read and restore.
+            let has_volumes = assigned
+                .directories
+                .iter()
+                .any(|name| service_of_directory(name) == VOLUMES);
+            if let Some(sandbox) = prepared
+                .sandbox
+                .as_mut()
+                .filter(|sandbox| has_volumes && sandbox.user.is_some())
+            {
+                sandbox.users = Some(UserRange::of(assigned.subject.application_id, sandbox.user));
+            }
+        }
+        let process = ContainedProcess {
+            runtime: Some(&assigned.runtime),
+            network: assigned.network.as_ref(),
+            subject: &assigned.subject,
+            env: &assigned.env,
+            directories: &assigned.directories,
+            instance: assigned.id,
+            directory: &prepared.directory,
+            port: launch.port,
+        };
+        let Some(image) = self
+            .contain(
+                &process,
+                prepared.sandbox.as_mut(),
+                &mut prepared.environment,
+            )
+            .await?
+        else {
+            return Ok(());
+        };
+        prepared
+            .environment
+            .retain(|name, _| name == "PATH" || !assigned.secrets.contains(name));
+        prepared.places.home = image.directory;
+        if launch.one_off.is_none() {
+            prepared.arguments = image.arguments;
+        }
+        if prepared.stop_signal == StopSignal::Term {
+            prepared.stop_signal = image.stop_signal.unwrap_or(StopSignal::Term);
+        }
+        Ok(())
+    }
+
     /// The program to start, and its arguments.
-    fn arguments(&self, launch: &Launch, runtime: &NodeRuntime) -> Result<Vec<String>, Failure> {
+    fn arguments(
+        &self,
+        launch: &Launch,
+        runtime: &NodeRuntime,
+        port: Option<u16>,
+    ) -> Result<Vec<String>, Failure> {
         let assigned = &launch.assigned;
         let directory = self.directories.instance(assigned.id);
         let pm = match self.planner.home(assigned.home.as_deref()) {
@@ -274,7 +360,7 @@ impl Shared {
             }
             None => runtime.arguments(&Start {
                 assigned,
-                port: launch.port,
+                port,
                 code: directory.tree_or_code(),
                 pm,
                 is_local: self.address.borrow().is_loopback(),
@@ -289,7 +375,11 @@ impl Shared {
         directory: &WorkDirectory,
     ) -> Result<Option<KeptMounts>, Failure> {
         let assigned = &launch.assigned;
-        let Some(keep) = &assigned.keep else {
+        let Some(keep) = assigned
+            .keep
+            .as_ref()
+            .filter(|_| assigned.runtime.image().is_none())
+        else {
             return Ok(None);
         };
         if launch.is_delegated() || launch.one_off.as_ref().is_some_and(OneOff::is_client) {
@@ -357,7 +447,7 @@ impl PreparedLaunch {
             secrets: self.secrets,
             streams: None,
             directory: self.places.home,
-            stop_signal: assigned.stop.signal,
+            stop_signal: self.stop_signal,
             grace: assigned.stop.grace,
             log_directory: self.directory.log(),
             log_limits: assigned.logs.unwrap_or_default().into(),

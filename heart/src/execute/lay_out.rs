@@ -99,6 +99,8 @@ impl LayoutTask {
         for stale in self.directory.files() {
             remove_if_present(&stale).map_err(disk)?;
         }
+        self.lease
+            .save_config(self.assigned.runtime.image(), &self.directory)?;
         let planner = &self.executor.planner;
         let is_shared = planner.has_layers() && self.assigned.home.is_some();
         if is_shared { self.share() } else { self.copy() }
@@ -130,8 +132,12 @@ impl LayoutTask {
     }
 
     fn copy_to(&self, target: &Path) -> Result<(), Failure> {
-        let deployed = package::time_of_deployment(&self.assigned.subject);
-        self.lease.copy_to(target, deployed, self.owner)?;
+        self.lease.lay_out(
+            self.assigned.runtime.image(),
+            target,
+            &self.assigned.subject,
+            self.owner,
+        )?;
         self.executor.crash.at(CrashPoint::AfterCopy);
         Ok(())
     }

@@ -1,9 +1,8 @@
 //! Supervises one process: its start check, then its health and whether it still listens, then its end.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
-use common::assignment::Assignment;
+use common::assignment::{AssignedInstance, Assignment};
 use common::id::InstanceId;
 use common::instance::{Failure, FailureCode};
 
@@ -60,6 +59,16 @@ pub(crate) enum Stage {
 }
 
 impl Executor {
+    /// The start check of an instance that is laid out.
+    pub(super) fn start_check(&self, assigned: &AssignedInstance, port: Option<u16>) -> StartCheck {
+        let mut check = StartCheck::of(assigned, port, *self.address.borrow());
+        check.add_container(
+            assigned,
+            &self.directories.instance(assigned.id),
+            &self.runs,
+        );
+        check
+    }
     /// Supervises a process that an earlier heart started.
     pub(crate) fn supervise(&self, supervision: Supervision) {
         let executor = self.clone();
@@ -76,10 +85,9 @@ impl Executor {
         let executor = self.clone();
         self.spawn(async move {
             let (instance, port) = (supervision.instance, supervision.port);
-            let address = *executor.address.borrow();
             let check = tokio::select! {
                 biased;
-                check = check_of(instance, address, port, &mut assignments) => check,
+                check = check_of(instance, &executor, port, &mut assignments) => check,
                 () = supervision.watch(&executor) => return,
             };
             supervision.check = check;
@@ -91,7 +99,7 @@ impl Executor {
 /// The start check of an instance, as soon as it is in an assignment; none if the heart shuts down first.
 async fn check_of(
     instance: InstanceId,
-    address: IpAddr,
+    executor: &Executor,
     port: Option<u16>,
     assignments: &mut Assignments,
 ) -> Option<StartCheck> {
@@ -101,7 +109,7 @@ async fn check_of(
             .flat_map(|assignment| &assignment.instances);
         instances
             .find(|assigned| assigned.id == instance)
-            .map(|assigned| StartCheck::of(assigned, port, address))
+            .map(|assigned| executor.start_check(assigned, port))
     };
     let found = assignments
         .wait_for(|assignment| of(assignment).is_some())
@@ -296,6 +304,7 @@ mod tests {
                 within: Span(10),
                 health: None,
                 bind_option: None,
+                own_port: None,
             }),
             stage: Stage::Starting { has_served: false },
         };

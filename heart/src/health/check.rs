@@ -1,4 +1,4 @@
-//! The health check of an instance: requests its health path, and describes what is wrong.
+//! The health check of an instance: requests its health path or runs its image's command, and describes what is wrong.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -7,8 +7,12 @@ use std::time::Duration;
 use common::application::HealthSpec;
 use common::assignment::AssignedInstance;
 
+use super::command::CommandProbe;
 use super::probe::Probe;
+use crate::directories::WorkDirectory;
 use crate::environment;
+use crate::image::saved_config;
+use crate::runs::Runs;
 use crate::shim::Secrets;
 use crate::shim::log::{Masker, Masks};
 
@@ -20,6 +24,8 @@ const SHOWN_MAX: usize = 200;
 pub(crate) struct HealthCheck {
     /// The path and its rules.
     pub(crate) spec: HealthSpec,
+    /// The command that replaces the path.
+    command: Option<CommandProbe>,
     /// The `Host` header of its requests.
     hostname: Option<String>,
     /// The secrets to mask in error pages.
@@ -33,7 +39,37 @@ impl HealthCheck {
     pub(super) fn of(assigned: &AssignedInstance) -> Option<Self> {
         assigned.health.clone().map(|spec| Self {
             spec,
+            command: None,
             hostname: assigned.hostname.clone(),
+            secrets: environment::secrets_of(assigned),
+            masks: Arc::default(),
+        })
+    }
+
+    /// The health check of an instance's image; none if it has none.
+    pub(super) fn of_image(
+        assigned: &AssignedInstance,
+        directory: &WorkDirectory,
+        runs: &Runs,
+    ) -> Option<Self> {
+        let own = assigned.runtime.image()?.health.clone();
+        let check = own
+            .or_else(|| saved_config(directory).ok()?.health())
+            .filter(|check| !check.arguments.is_empty())?;
+        Some(Self {
+            spec: HealthSpec {
+                path: String::new(),
+                interval: check.interval,
+                timeout: check.timeout,
+                unhealthy_after: check.retries,
+                restart_after: 0,
+            },
+            command: Some(CommandProbe {
+                arguments: check.arguments,
+                directory: directory.clone(),
+                runs: runs.clone(),
+            }),
+            hostname: None,
             secrets: environment::secrets_of(assigned),
             masks: Arc::default(),
         })
@@ -41,6 +77,16 @@ impl HealthCheck {
 
     /// Sends one request. An error is a sentence that says what is wrong.
     pub(super) async fn ask(&self, address: SocketAddr, patience: Duration) -> Result<(), String> {
+        if let Some(command) = &self.command {
+            return command
+                .run(&self.secrets, patience)
+                .await
+                .map_err(|(ending, output)| {
+                    let said = self.shown(&output);
+                    let colon = if said.is_empty() { "" } else { ": " };
+                    format!("the image's health check {ending}{colon}{said}")
+                });
+        }
         let probe = Probe {
             address,
             hostname: self.hostname.as_deref(),
@@ -91,6 +137,7 @@ mod tests {
         assigned.env = [("KEY".to_owned(), "open-sesame-4711".to_owned())].into();
         assigned.secrets = ["KEY".to_owned()].into();
         let question = HealthCheck {
+            command: None,
             spec: samples::health(),
             hostname: None,
             secrets: environment::secrets_of(&assigned),

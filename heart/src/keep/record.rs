@@ -113,6 +113,25 @@ fn inode_of_directory(store: &File, path: &Path) -> Option<u64> {
     Some(opened.metadata().ok()?.ino())
 }
 
+/// Records the volumes of an image, which a restore replaces like kept directories. Blocks.
+pub(crate) fn note_volumes<'a>(
+    directory: &WorkDirectory,
+    store: PathBuf,
+    names: impl Iterator<Item = &'a Path>,
+) -> io::Result<()> {
+    let _alone = alone();
+    let opened = File::open(&store)?;
+    let directories = names
+        .filter_map(|name| Some((name.to_owned(), inode_of_directory(&opened, name)?)))
+        .collect();
+    KeepRecord {
+        store,
+        directories,
+        ..KeepRecord::default()
+    }
+    .write(directory)
+}
+
 /// True if a restore has replaced a directory that an instance has mounted: the mount follows the old one. Blocks.
 pub(crate) fn has_stale_mounts(directory: &WorkDirectory) -> bool {
     let record = KeepRecord::read(directory).unwrap_or_default();

@@ -32,11 +32,13 @@ impl Sandbox {
     pub(super) fn join_sandbox(&self) -> io::Result<()> {
         let pid = self.beside.as_ref().map_or(0, |inputs| inputs.pid);
         let apart = [
-            ("cgroup", CloneFlags::CLONE_NEWCGROUP),
-            ("ipc", CloneFlags::CLONE_NEWIPC),
-            ("mnt", CloneFlags::CLONE_NEWNS),
+            ("cgroup", CloneFlags::CLONE_NEWCGROUP, true),
+            ("ipc", CloneFlags::CLONE_NEWIPC, true),
+            ("net", CloneFlags::CLONE_NEWNET, self.network.is_some()),
+            ("uts", CloneFlags::CLONE_NEWUTS, self.image.is_some()),
+            ("mnt", CloneFlags::CLONE_NEWNS, true),
         ];
-        for (name, kind) in apart {
+        for (name, kind, _) in apart.into_iter().filter(|(_, _, is_own)| *is_own) {
             let joined = File::open(format!("/proc/{pid}/ns/{name}"))
                 .and_then(|namespace| Ok(setns(namespace, kind)?));
             joined.map_err(said("the instance's sandbox"))?;

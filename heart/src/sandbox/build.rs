@@ -49,17 +49,22 @@ const DIRECTORIES: [(&str, u32); 7] = [
 
 impl Sandbox {
     /// Makes the sandbox the root of the calling process, which has its own mount namespace.
-    pub(super) fn build(&self) -> io::Result<()> {
+    pub(super) fn build(&self, users: Option<&File>) -> io::Result<()> {
         // The paths of layers are relative to it.
         chdir(&self.heart).map_err(said("the heart's directory"))?;
         let everything = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
         attach(None, Path::new("/"), None, everything, None).map_err(said("mounts"))?;
         let site = self.heart.join(SITE);
+        if let Some(image) = &self.image {
+            return self.build_image(image, &site, users);
+        }
         memory(&site, "mode=755")?;
         self.make_places(&site)?;
         for one in self.mounts.iter().filter(|one| !one.is_writable) {
             bring(one, &site)?;
         }
+        self.mount_apt_layer(&site)
+            .map_err(said("its Debian packages"))?;
         self.hide(&site)?;
         self.name_user(&site).map_err(said(SETTINGS))?;
         self.show_kernel(&site)?;
@@ -73,8 +78,7 @@ impl Sandbox {
             bring_writable(one, &site).map_err(said(&one.inside.to_string_lossy()))?;
         }
         self.hide(&site)?;
-        let plain = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-        attach(None, &site.join("proc"), Some("proc"), plain, None).map_err(said("/proc"))?;
+        show_processes(&site)?;
         if let Some(kept) = &self.kept {
             kept.mount(&within(&site, &self.home))?;
         }
@@ -82,7 +86,7 @@ impl Sandbox {
     }
 
     /// Covers the hidden paths at every place where the sandbox shows them.
-    fn hide(&self, site: &Path) -> io::Result<()> {
+    pub(super) fn hide(&self, site: &Path) -> io::Result<()> {
         for path in &self.hidden {
             hide(&within(site, path))?;
             if let Ok(below) = path.strip_prefix(SETTINGS) {
@@ -130,7 +134,7 @@ impl Sandbox {
         ];
         let place = site.join("etc");
         fs::create_dir_all(&place)?;
-        for entry in fs::read_dir(SETTINGS)? {
+        for entry in fs::read_dir(within(site, Path::new(NODE_SETTINGS)))? {
             let entry = entry?;
             let (outside, name) = (entry.path(), entry.file_name());
             let inside = place.join(&name);
@@ -142,7 +146,8 @@ impl Sandbox {
                 let mut file = File::create(inside)?;
                 // The first entry wins.
                 file.write_all(line.as_bytes())?;
-                file.write_all(&fs::read(outside)?)?;
+                // Always the node's, because the application's layer may have a link to any file there.
+                file.write_all(&fs::read(Path::new(SETTINGS).join(name))?)?;
             } else {
                 let target = match entry.file_type()?.is_symlink() {
                     // The target may be relative to `/etc`.
@@ -156,7 +161,7 @@ impl Sandbox {
     }
 
     /// Mounts `/sys`, with the control group of these processes.
-    fn show_kernel(&self, site: &Path) -> io::Result<()> {
+    pub(super) fn show_kernel(&self, site: &Path) -> io::Result<()> {
         let system = site.join("sys");
         if attach(None, &system, Some("sysfs"), MsFlags::empty(), None).is_err() {
             // Only root can mount another sysfs.
@@ -169,7 +174,7 @@ impl Sandbox {
         }
     }
 
-    fn bring_package(&self, site: &Path) -> io::Result<()> {
+    pub(super) fn bring_package(&self, site: &Path) -> io::Result<()> {
         let home = within(site, &self.home);
         let brought = match &self.files {
             Files::Own(directory) => bind(directory, &home),
@@ -179,9 +184,10 @@ impl Sandbox {
                     "lowerdir={tree},upperdir={layer}/{LAYER_FILES},workdir={layer}/{LAYER_WORK},index=off"
                 );
                 // Without this option, directories of the package cannot be renamed.
-                options.push_str(match geteuid().is_root() {
-                    true => ",redirect_dir=on",
-                    false => ",userxattr",
+                options.push_str(if self.user.is_some() {
+                    ",redirect_dir=on"
+                } else {
+                    ",userxattr"
                 });
                 let plain = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
                 attach(None, &home, Some("overlay"), plain, Some(&options))
@@ -191,13 +197,19 @@ impl Sandbox {
     }
 }
 
+/// Mounts `/proc` for the PID namespace of the calling process.
+pub(super) fn show_processes(site: &Path) -> io::Result<()> {
+    let plain = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+    attach(None, &site.join("proc"), Some("proc"), plain, None).map_err(said("/proc"))
+}
+
 /// True for writable mounts below `/dev`, which the sandbox creates later than other mount points.
 fn is_device(one: &Mount) -> bool {
     one.is_writable && one.inside.starts_with("/dev")
 }
 
 /// The path of a file of the sandbox while it is being built.
-fn within(site: &Path, path: &Path) -> PathBuf {
+pub(super) fn within(site: &Path, path: &Path) -> PathBuf {
     site.join(path.strip_prefix("/").unwrap_or(path))
 }
 
@@ -228,7 +240,7 @@ fn bring(one: &Mount, site: &Path) -> io::Result<()> {
 }
 
 /// Like [`bring`], but the application may have changed the directories there in an earlier run.
-fn bring_writable(one: &Mount, site: &Path) -> io::Result<()> {
+pub(super) fn bring_writable(one: &Mount, site: &Path) -> io::Result<()> {
     if one.outside.is_symlink() {
         return bring(one, site);
     }
@@ -247,7 +259,7 @@ fn bring_writable(one: &Mount, site: &Path) -> io::Result<()> {
 }
 
 /// Opens a directory of the sandbox. Links are resolved as from inside, so they never lead to the node's files.
-fn open_or_make(root: &File, inside: &Path) -> io::Result<OwnedFd> {
+pub(super) fn open_or_make(root: &File, inside: &Path) -> io::Result<OwnedFd> {
     if inside.as_os_str().is_empty() {
         return Ok(root.try_clone()?.into());
     }
@@ -275,7 +287,7 @@ fn hide(place: &Path) -> io::Result<()> {
     memory(place, "mode=000,size=4k")
 }
 
-fn make_devices(place: &Path) -> io::Result<()> {
+pub(super) fn make_devices(place: &Path) -> io::Result<()> {
     memory(place, "mode=755,size=64k")?;
     for name in DEVICES {
         let (outside, inside) = (Path::new("/dev").join(name), place.join(name));
@@ -297,7 +309,7 @@ fn make_devices(place: &Path) -> io::Result<()> {
 }
 
 /// Makes the sandbox the root, and unmounts the old one.
-fn settle(site: &Path) -> nix::Result<()> {
+pub(super) fn settle(site: &Path) -> nix::Result<()> {
     nix::unistd::chdir(site)?;
     // This puts the old root above the new one, where it can be unmounted.
     nix::unistd::pivot_root(".", ".")?;
@@ -321,7 +333,7 @@ pub(super) fn bind(outside: &Path, inside: &Path) -> nix::Result<()> {
     )
 }
 
-fn attach(
+pub(super) fn attach(
     source: Option<&Path>,
     place: &Path,
     kind: Option<&str>,

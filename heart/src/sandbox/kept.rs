@@ -5,14 +5,14 @@
 
 use std::fs::File;
 use std::io;
-use std::os::fd::AsRawFd as _;
+
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 use serde::{Deserialize, Serialize};
 
 use super::build::bind;
-use super::said;
+use super::{name_of, said};
 
 /// The kept directories of a sandbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,12 +29,11 @@ impl KeptMounts {
         let (store, home) = (File::open(&self.store)?, File::open(home)?);
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let inside = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
-        let name = |file: &File| PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
         for path in &self.directories {
             let mount = || -> io::Result<()> {
                 let source = open_below(&store, path, flags)?;
                 let target = File::from(openat2(&home, path, flags, Mode::empty(), inside)?);
-                Ok(bind(&name(&source), &name(&target))?)
+                Ok(bind(&name_of(&source), &name_of(&target))?)
             };
             mount().map_err(said(&format!("the kept directory {}", path.display())))?;
         }

@@ -14,6 +14,10 @@ pub(crate) fn own_all(directory: &Path, user: Option<u32>) -> io::Result<()> {
     if user.is_none_or(|user| user == owner) {
         return Ok(());
     }
+    if owner >= super::FIRST_OFFSET {
+        // The application has changed the owner itself, and may be changing the paths below too.
+        return own(directory, user);
+    }
     let mut open = vec![directory.to_owned()];
     while let Some(directory) = open.pop() {
         for entry in fs::read_dir(&directory)? {
@@ -21,7 +25,10 @@ pub(crate) fn own_all(directory: &Path, user: Option<u32>) -> io::Result<()> {
             if entry.file_type()?.is_dir() {
                 open.push(entry.path());
             }
-            own(&entry.path(), user)?;
+            // The other users of images do not depend on the node's configuration.
+            if !(super::FIRST_OFFSET..).contains(&entry.metadata()?.uid()) {
+                own(&entry.path(), user)?;
+            }
         }
     }
     // The directory comes last, so that an interrupted run starts over.

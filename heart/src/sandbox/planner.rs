@@ -399,6 +399,9 @@ impl SandboxPlanner {
         }
         Ok(Sandbox {
             beside: None,
+            image: None,
+            users: None,
+            network: None,
             kept: None,
             heart: heart.to_owned(),
             home: inputs.home.into(),

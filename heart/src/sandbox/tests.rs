@@ -14,6 +14,9 @@ fn sandbox(place: &Path, package: &[&str], changed: &[&str]) -> Sandbox {
         }
     }
     Sandbox {
+        image: None,
+        users: None,
+        network: None,
         beside: None,
         kept: None,
         heart: place.to_owned(),

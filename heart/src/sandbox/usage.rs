@@ -194,7 +194,10 @@ impl WatchedRun {
         let is_layered = matches!(sandbox.files, Files::Layered { .. });
         if measures || self.usage.disk == 0 || is_layered && self.usage.disk < FEW_BYTES {
             self.usage.disk = written(sandbox, &self.directory);
-            self.usage.unkept = keep::unkept_files(&self.directory);
+            // `pm keep` does not apply to images.
+            if sandbox.image.is_none() {
+                self.usage.unkept = keep::unkept_files(&self.directory);
+            }
         }
     }
 

@@ -20,6 +20,7 @@ use rustix::process::{Signal, WaitOptions};
 use super::fork::{self, ForkSide};
 use super::init::InitProcess;
 use super::lease::LeaseWatcher;
+use super::network::WaitingForwarder;
 use super::process::ProcessIdentity;
 use super::record::ProcessRecord;
 use super::specification::{RUN_VARIABLE, Specification, StoredSpecification};
@@ -54,18 +55,18 @@ pub(super) fn launch(stored: &StoredSpecification) -> Result<LaunchedProcess, St
     };
     let plan = Plan::new(stored).map_err(describe)?;
     let sandbox = specification.sandbox.as_ref();
-    let keeper = sandbox
+    let prepared = sandbox
         .map(prepare)
         .transpose()
-        .map_err(describe)?
-        .flatten();
-    let (record, output) =
-        start(&plan, sandbox, specification.streams.as_ref()).map_err(|error| {
-            if let Some(sandbox) = sandbox {
-                sandbox.leave();
-            }
-            describe(error)
-        })?;
+        .map(Option::unwrap_or_default);
+    let started = prepared
+        .and_then(|prepared| Ok((start(&plan, specification, &prepared)?, prepared.keeper)));
+    let ((record, output), keeper) = started.map_err(|error| {
+        if let Some(sandbox) = sandbox {
+            sandbox.leave();
+        }
+        describe(error)
+    })?;
     Ok(LaunchedProcess {
         record,
         output,
@@ -74,16 +75,32 @@ pub(super) fn launch(stored: &StoredSpecification) -> Result<LaunchedProcess, St
     })
 }
 
+/// The parts of a sandbox that exist before its process.
+#[derive(Default)]
+struct Namespaces {
+    keeper: Option<InitProcess>,
+    users: Option<File>,
+}
+
 /// Prepares what a sandbox needs before a process enters it.
-fn prepare(sandbox: &Sandbox) -> io::Result<Option<InitProcess>> {
+fn prepare(sandbox: &Sandbox) -> io::Result<Namespaces> {
+    let users = super::users::namespace(sandbox)?;
     if sandbox.beside.is_some() {
-        // This process ends with the keeper of the instance.
-        return sandbox.join_list().map(|()| None);
+        // This process ends with process 1 of the instance.
+        return sandbox.join_list().map(|()| Namespaces {
+            keeper: None,
+            users,
+        });
     }
     sandbox.limit()?;
-    InitProcess::begin()
-        .map(Some)
-        .inspect_err(|_| sandbox.leave())
+    let forwarder = sandbox
+        .network
+        .as_ref()
+        .map(WaitingForwarder::fork)
+        .transpose()?;
+    let keeper = Some(InitProcess::begin(sandbox)?);
+    forwarder.map(WaitingForwarder::connect).transpose()?;
+    Ok(Namespaces { keeper, users })
 }
 
 /// Checks the lease of an exclusive instance, without which it must not start.
@@ -102,9 +119,13 @@ fn hold(specification: &Specification) -> Result<Option<LeaseWatcher>, String> {
 /// Forks the application's process and waits until it has executed the program.
 fn start(
     plan: &Plan,
-    sandbox: Option<&Sandbox>,
-    streams: Option<&Streams>,
+    specification: &Specification,
+    namespaces: &Namespaces,
 ) -> io::Result<(ProcessRecord, OwnedFd)> {
+    let (sandbox, streams) = (
+        specification.sandbox.as_ref(),
+        specification.streams.as_ref(),
+    );
     let shim = ProcessIdentity::current()?;
     let (output, application_output) = pipe_with(PipeFlags::CLOEXEC)?;
     let output_pipe = rustix::fs::fstat(&output)?.st_ino;
@@ -115,7 +136,8 @@ fn start(
         ForkSide::Parent(child) => child,
         ForkSide::Child => {
             let entered = match sandbox {
-                Some(sandbox) => enter(&application_output, streams).and_then(|()| sandbox.enter()),
+                Some(sandbox) => enter(&application_output, streams)
+                    .and_then(|()| sandbox.enter(namespaces.users.as_ref())),
                 None => enter(&application_output, streams).and_then(|()| die_with(shim.pid)),
             };
             let entered = entered.and_then(|()| Ok(rustix::process::chdir(&plan.directory)?));
@@ -137,6 +159,13 @@ fn start(
         rustix::process::waitpid(Some(child), WaitOptions::empty()).ok();
         Err(error)
     };
+    let guard = namespaces
+        .keeper
+        .as_ref()
+        .filter(|_| sandbox.is_some_and(Sandbox::runs_init));
+    if let Some(Err(error)) = guard.map(|keeper| keeper.guard(child)) {
+        return failed(error);
+    }
     let mut reason = String::new();
     if let Err(error) = File::from(failure).read_to_string(&mut reason) {
         return failed(error);
@@ -171,8 +200,8 @@ fn enter(output: &OwnedFd, streams: Option<&Streams>) -> io::Result<()> {
     Ok(SigSet::empty().thread_set_mask()?)
 }
 
-/// Makes the calling process die with the shim, because there is no keeper without a sandbox.
-fn die_with(shim: u32) -> io::Result<()> {
+/// Makes the calling process die with the shim, for processes without a keeper.
+pub(super) fn die_with(shim: u32) -> io::Result<()> {
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
     let parent = rustix::process::getppid();
     if parent.map(|pid| pid.as_raw_nonzero().get().unsigned_abs()) != Some(shim) {

@@ -13,7 +13,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions};
 
-use super::init::InitProcess;
+use super::init::{self, InitProcess};
 use super::launch::{LaunchedProcess, launch};
 use super::lease::LeaseWatcher;
 use super::log::{Step, Writer};
@@ -24,7 +24,7 @@ use super::start_request::LaunchRequest;
 use super::streams::Streams;
 use super::tree;
 use crate::clock::wall_clock;
-use crate::sandbox::LimitEvents;
+use crate::sandbox::{LimitEvents, Sandbox};
 
 /// The pause after a failed write of output.
 const DISK_RETRY: Duration = Duration::from_secs(1);
@@ -33,7 +33,7 @@ const DISK_RETRY: Duration = Duration::from_secs(1);
 const ORPHANS_LOOK: Duration = Duration::from_millis(10);
 
 /// The out-of-memory killer should choose the shim last: it is small, and the application dies with it.
-const SHIM_OUT_OF_MEMORY_SCORE: &str = "-900";
+pub(super) const SHIM_OUT_OF_MEMORY_SCORE: &str = "-900";
 
 /// The life of a shim: starts the application of a run, and supervises it until all its processes have ended. Writes
 /// the result of the start to `answer`.
@@ -278,7 +278,13 @@ impl<'a> Supervision<'a> {
     fn begin_stop(&mut self) {
         let specification = &self.specification;
         let signal = stop_signal(specification.stop_signal);
-        let grace = if signal == Signal::KILL {
+        let is_init = specification
+            .sandbox
+            .as_ref()
+            .is_some_and(Sandbox::runs_init);
+        let grace = if signal == Signal::KILL
+            || is_init && init::misses(self.record.application.pid, signal)
+        {
             Duration::ZERO
         } else {
             specification.grace.duration()
@@ -412,6 +418,7 @@ fn stop_signal(signal: StopSignal) -> Signal {
         StopSignal::Hup => Signal::HUP,
         StopSignal::Usr1 => Signal::USR1,
         StopSignal::Usr2 => Signal::USR2,
+        StopSignal::Winch => Signal::WINCH,
         StopSignal::Kill => Signal::KILL,
     }
 }

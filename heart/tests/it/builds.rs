@@ -300,6 +300,9 @@ async fn third_build_says_which_jobs_it_waits_for() {
 
 fn build(node: &Node, commands: &[&str]) -> AssignedBuild {
     AssignedBuild {
+        network: None,
+        images: Vec::new(),
+        apt: Vec::new(),
         job: JobId(3),
         subject: subject(),
         source: node.package(&[("source.txt", "source")]),

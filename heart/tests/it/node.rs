@@ -378,6 +378,7 @@ pub(crate) fn pack(files: &[(&str, &str)]) -> Vec<u8> {
 /// An instance with a port.
 pub(crate) fn instance(id: u64, package: PackageReference, command: &str) -> AssignedInstance {
     AssignedInstance {
+        network: None,
         id: InstanceId(id),
         goal: InstanceGoal::Running,
         subject: subject(),

@@ -124,6 +124,9 @@ async fn build(
     commands: &[&str],
 ) -> (String, PackageReference) {
     let build = AssignedBuild {
+        network: None,
+        images: Vec::new(),
+        apt: Vec::new(),
         job: JobId(job),
         subject: subject(),
         source: node.package(&[("source.txt", "source")]),

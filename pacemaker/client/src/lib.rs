@@ -26,6 +26,7 @@ pub mod openid;
 mod packages;
 mod parts;
 mod people;
+pub mod registry;
 mod relay;
 mod removal;
 pub mod tls;

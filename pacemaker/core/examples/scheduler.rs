@@ -411,6 +411,7 @@ fn version(number: u64, quantity: u32) -> VersionSpec {
         prepare: None,
         release: None,
         instance_types: vec![InstanceTypeSpec {
+            sandbox: common::application::SandboxSpec::default(),
             name: InstanceTypeName::parse("web").unwrap(),
             quantity,
             runtime: RuntimeSpec {

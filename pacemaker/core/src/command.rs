@@ -84,6 +84,7 @@ commands! {
     people::sessions { LogIn, LogOut }
     people::ssh_keys { AddSshKey, RemoveSshKey }
     people::tokens { CreateToken, RevokeToken, NoteTokenUse }
+    registries { SetRegistry }
     releases::change { ChangeSettings }
     services { RecordServices }
     services::adoption { AdoptBackup }

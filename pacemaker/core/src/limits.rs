@@ -177,3 +177,6 @@ pub const OUTBOX_MAX: usize = 50;
 pub const INCIDENTS_MAX: usize = 2_000;
 /// Log drains of one application. Each reads all of its output, and has a connection from each of its nodes.
 pub const LOG_DRAINS_PER_APPLICATION_MAX: usize = 5;
+
+/// Registries of one workspace. Every build of an image gets all of them; companies use two or three.
+pub const REGISTRIES_PER_WORKSPACE_MAX: usize = 32;

@@ -34,6 +34,7 @@ use crate::records::notifications::Notifications;
 use crate::records::outcome::Outcome;
 use crate::records::people::{AccessToken, Change, People};
 use crate::records::services::Offers;
+use crate::records::settings::Registry;
 
 /// The snapshot has a protocol version that this program does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -147,6 +148,9 @@ pub struct State {
     /// The log drains of applications.
     #[serde(default, skip_serializing_if = "LogDrains::are_none")]
     pub(crate) log_drains: LogDrains,
+    /// The registries of each workspace that has any, by their hosts.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) registries: BTreeMap<WorkspaceId, BTreeMap<String, Registry>>,
     /// The audit log, newest last.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
     pub(crate) changes: VecDeque<Change>,

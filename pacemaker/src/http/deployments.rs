@@ -21,7 +21,7 @@ use crate::http::endpoint::Call;
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Key;
 use crate::http::workspaces::odd_outcome;
-use crate::http::{keep, packages, suggested_services};
+use crate::http::{images, keep, packages, suggested_services};
 
 use crate::repositories::PREVIEW_OF;
 use pacemaker_core::records::people::Scope;
@@ -39,6 +39,8 @@ struct DeploymentOptions {
     promote: bool,
     clean: bool,
     unless_unchanged: bool,
+    /// True to resolve the tags of images again, and to refuse the deployment if that changes nothing.
+    pulls: bool,
     suggested_services: Vec<SuggestedService>,
 }
 
@@ -58,11 +60,13 @@ pub(crate) async fn create(
             origin: body.origin,
             suggested_keep: body.suggested_keep,
             has_fetched_languages: false,
+            pinned: Vec::new(),
         },
         options: DeploymentOptions {
             promote: body.promote,
             clean: body.clean,
             unless_unchanged: body.unless_unchanged,
+            pulls: false,
             suggested_services: body.suggested_services,
         },
     };
@@ -107,7 +111,11 @@ pub(crate) async fn rebuild(
     let (workspace, _) = api
         .replica
         .read(|state| state.place_in_words(Scope::Application(call.path)));
-    let RebuildRequest { clean, promote } = call.body;
+    let RebuildRequest {
+        clean,
+        promote,
+        pull,
+    } = call.body;
     let order = Deployment {
         workspace: workspace.ok_or_else(|| crate::http::people::no_place(None, Some(call.path)))?,
         what: Deployed {
@@ -116,7 +124,9 @@ pub(crate) async fn rebuild(
         },
         options: DeploymentOptions {
             promote,
-            clean,
+            // Only a build without the cache pulls the base images of Dockerfiles again.
+            clean: clean || pull,
+            pulls: pull,
             ..DeploymentOptions::default()
         },
     };
@@ -200,6 +210,7 @@ async fn deploy(api: &Api, caller: &Caller, key: Key, order: Deployment) -> ApiR
     api.replica
         .read(|state| keep_quantities(state, &workspace, &mut spec, &checked.scaled));
     let mut notices = checked.notices;
+    notices.extend(pin_images(api, (&workspace, &what), &mut spec, &options).await?);
     let suggested_paths = keep::SuggestedPaths {
         paths: &what.suggested_keep,
         has_database: !options.suggested_services.is_empty() || what.package.is_some(),
@@ -223,16 +234,8 @@ async fn deploy(api: &Api, caller: &Caller, key: Key, order: Deployment) -> ApiR
     if let Some(prepare) = &mut spec.prepare {
         prepare.is_clean = options.clean;
     }
-    let is_preview = api.replica.read(|state| {
-        let mut workspaces = state.workspaces().into_iter();
-        workspaces.any(|one| one.stub == workspace && one.tags.contains_key(PREVIEW_OF))
-    });
-    if is_preview {
-        // They belong to the application that the pull request changes.
-        for instance_type in &mut spec.instance_types {
-            instance_type.hostnames.clear();
-        }
-    }
+    api.replica
+        .read(|state| drop_hostnames_of_preview(state, &workspace, &mut spec));
     notices.extend(keep::complete(api, &workspace, &mut spec, suggested_paths).await?);
     leave_out_newer(&mut spec, release);
     let command = key.once(Command::Deploy(Deploy {
@@ -247,6 +250,52 @@ async fn deploy(api: &Api, caller: &Caller, key: Key, order: Deployment) -> ApiR
         origin: what.origin.filter(|_| release >= ProtocolVersion::THIRD),
     }));
     job_started(&api.propose(command).await?, notices)
+}
+
+/// Pins the images of a version. A request for newer ones is refused if there are none.
+async fn pin_images(
+    api: &Api,
+    (workspace, what): (&WorkspaceStub, &Deployed),
+    spec: &mut VersionSpec,
+    options: &DeploymentOptions,
+) -> ApiResult<Vec<Notice>> {
+    let pinned = if options.pulls {
+        Vec::new()
+    } else {
+        what.pinned.clone()
+    };
+    let notices = images::complete(api, workspace, spec, pinned).await?;
+    let before: BTreeSet<_> = what
+        .pinned
+        .iter()
+        .filter_map(|one| Some(&one.runtime.image()?.source))
+        .collect();
+    if options.pulls
+        && before == spec.image_sources()
+        && !before.iter().any(|source| source.is_built())
+    {
+        let why = "The current version has no image of which there is a newer one.";
+        return Err(Failure::new(
+            StatusCode::CONFLICT,
+            "unchanged",
+            "Nothing has changed.",
+            why,
+        ));
+    }
+    Ok(notices)
+}
+
+/// The hostnames in the manifest of a preview belong to the application that the pull request changes.
+fn drop_hostnames_of_preview(state: &State, workspace: &WorkspaceStub, spec: &mut VersionSpec) {
+    if state
+        .workspaces()
+        .iter()
+        .any(|one| one.stub == *workspace && one.tags.contains_key(PREVIEW_OF))
+    {
+        for instance_type in &mut spec.instance_types {
+            instance_type.hostnames.clear();
+        }
+    }
 }
 
 /// Gives the `scaled` types the number of instances that they have now.

@@ -34,6 +34,19 @@ async fn change(
         let version = state.applications().get(&call.path)?.current_or_newest()?;
         version.spec.home.clone()
     });
+    let has_only_images = api.replica.read(|state| {
+        let spec = &state
+            .applications()
+            .get(&call.path)?
+            .current_or_newest()?
+            .spec;
+        Some(spec.images().count() == spec.instance_types.len())
+    });
+    if has_only_images == Some(true) && !call.body.remove {
+        return Err(refusal(
+            "images keep their files in volumes: list the directories under `volumes` in the manifest or the compose file",
+        ));
+    }
     let parse = |text: &String| KeptPath::parse(text, home.as_deref().unwrap_or(HOME));
     let paths = call.body.paths.iter().map(parse);
     let paths = paths.collect::<Result<Vec<KeptPath>, _>>();

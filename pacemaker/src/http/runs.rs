@@ -46,7 +46,9 @@ async fn run(
     let program = program_of(&wanted.command)?;
     let (node, mut assigned) = match wanted.instance {
         Some(resident) => api.one_offs.beside(application, resident)?,
-        None if is_client(&wanted.command) => api.one_offs.draw_client(application, &[])?,
+        None if is_client(&wanted.command, || has_images(&api, application)) => {
+            api.one_offs.draw_client(application, &[])?
+        }
         None => {
             let instance_type = wanted.instance_type.as_ref();
             api.one_offs.draw(application, instance_type, &[])?
@@ -122,12 +124,24 @@ fn told(
 }
 
 /// True for the command that `pm service` runs for a named service. Without a name, a service that the application
-/// uses is meant.
-fn is_client(command: &[String]) -> bool {
+/// uses is meant, so it runs like any other command, unless that would be in an image.
+fn is_client(command: &[String], has_images: impl Fn() -> bool) -> bool {
     match command {
-        [_, service, client, _, _] => service == "service" && client == "client",
+        [_, service, client, _, name @ ..] => {
+            service == "service" && client == "client" && (name.len() == 1 || has_images())
+        }
         _ => false,
     }
+}
+
+fn has_images(api: &Api, application: ApplicationId) -> bool {
+    api.replica.read(|state| {
+        let version = state
+            .applications()
+            .get(&application)
+            .and_then(|one| one.current_version());
+        version.is_some_and(|version| version.spec.images().next().is_some())
+    })
 }
 
 /// The program of a command, if the command can be run.

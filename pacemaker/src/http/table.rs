@@ -5,8 +5,8 @@ use crate::http::{
     account, applications, backups, buckets, certificates, changes, clocks, cluster,
     cluster_backups, crons, disks, dns, domains, git, hostnames, imports, jobs, join, keep,
     log_drains, log_search, moves, nodes, notifications, offers, packages, people, recovery,
-    replicas, reports, repositories, routes, runs, runtimes, second_factor, services, sessions,
-    settings, ssh_keys, statistics, tokens, upgrades, user_tokens, why, workspaces,
+    registries, replicas, reports, repositories, routes, runs, runtimes, second_factor, services,
+    sessions, settings, ssh_keys, statistics, tokens, upgrades, user_tokens, why, workspaces,
 };
 
 /// All endpoints.
@@ -24,6 +24,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         domains::endpoints,
         keep::endpoints,
         log_drains::endpoints,
+        registries::endpoints,
         git::endpoints,
         hostnames::endpoints,
         dns::endpoints,

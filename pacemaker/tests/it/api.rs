@@ -352,6 +352,8 @@ fn is_public(method: &Method, path: &str) -> bool {
         "POST /v1/sessions",
         // A hook shows its signature.
         "POST /v1/hooks/1",
+        // This one only says where to look.
+        "POST /v1/registry-hook",
     ];
     without_token.contains(&&*operation)
 }
@@ -370,6 +372,7 @@ async fn operations(pacemaker: &Pacemaker) -> Vec<(Method, String)> {
             .replace("{node}", "1")
             .replace("{channel}", "1")
             .replace("{drain}", "1")
+            .replace("{registry}", "ghcr.io")
             .replace("{offer}", "small")
             .replace("{repository}", "shop.git")
             .replace("{job}", "1")

@@ -40,6 +40,8 @@ pub(super) struct Entry {
     /// The path as in the archive, without NUL.
     pub(super) path: Vec<u8>,
     pub(super) looks: EntryMetadata,
+    /// The user and the group.
+    pub(super) owner: (u64, u64),
     pub(super) kind: EntryKind,
 }
 
@@ -57,6 +59,10 @@ pub(super) enum EntryKind {
     HardLink {
         target: Vec<u8>,
     },
+    /// A device or a named pipe, which is never created.
+    Special {
+        reason: &'static str,
+    },
 }
 
 /// What extended headers say about the next entry.
@@ -72,6 +78,8 @@ pub(super) struct Archive<Package: Read> {
     stream: Stream<Package>,
     path_bytes: usize,
     buffer: Vec<u8>,
+    /// True for the layer of an image, which may have special modes, and lack its end mark.
+    is_layer: bool,
 }
 
 impl<Package: Read> Archive<Package> {
@@ -80,6 +88,15 @@ impl<Package: Read> Archive<Package> {
             stream,
             path_bytes: limits.path_bytes,
             buffer: vec![0; COPY_BUFFER_BYTES],
+            is_layer: false,
+        }
+    }
+
+    /// Like [`new`](Self::new), for the layer of an image.
+    pub(super) fn of_layer(stream: Stream<Package>, limits: &Limits) -> Self {
+        Self {
+            is_layer: true,
+            ..Self::new(stream, limits)
         }
     }
 
@@ -89,7 +106,11 @@ impl<Package: Read> Archive<Package> {
         let mut is_extended = false;
         loop {
             let mut header = Header::new_old();
-            self.stream.read_exact(header.as_mut_bytes())?;
+            let (first, rest) = header.as_mut_bytes().split_at_mut(1);
+            if self.stream.read(first)? == 0 && self.is_layer && !is_extended {
+                return Ok(None);
+            }
+            self.stream.read_exact(rest)?;
             if header.as_bytes().iter().all(|byte| *byte == 0) {
                 if is_extended {
                     return Err(damaged("an extended header is followed by no entry"));
@@ -170,26 +191,40 @@ impl<Package: Read> Archive<Package> {
             }
             EntryType::Symlink => EntryKind::SymbolicLink { target: target()? },
             EntryType::Link => EntryKind::HardLink { target: target()? },
-            EntryType::Char | EntryType::Block => return Err(refused("is a device")),
-            EntryType::Fifo => return Err(refused("is a named pipe")),
+            EntryType::Char | EntryType::Block => EntryKind::Special {
+                reason: "is a device",
+            },
+            EntryType::Fifo => EntryKind::Special {
+                reason: "is a named pipe",
+            },
             EntryType::GNUSparse => {
                 return Err(refused("is a sparse file, which is not supported"));
             }
             _ => return Err(refused("has an unknown type")),
         };
         let mode = match &kind {
-            EntryKind::File { .. } => mode(header, &path)? | OWNER_READS,
+            EntryKind::File { .. } => mode(header, &path, self.is_layer)? | OWNER_READS,
             EntryKind::Directory if size > 0 => return Err(refused("is a directory with content")),
-            EntryKind::Directory => mode(header, &path)? | OWNER_READS | OWNER_ENTERS,
+            EntryKind::Directory => {
+                mode(header, &path, self.is_layer)? | OWNER_READS | OWNER_ENTERS
+            }
             EntryKind::SymbolicLink { .. } | EntryKind::HardLink { .. } if size > 0 => {
                 return Err(refused("is a link with content"));
             }
             // The mode and time of links are ignored.
-            EntryKind::SymbolicLink { .. } | EntryKind::HardLink { .. } => 0,
+            EntryKind::SymbolicLink { .. }
+            | EntryKind::HardLink { .. }
+            | EntryKind::Special { .. } => 0,
         };
         let modified = modified(header);
         let looks = EntryMetadata { mode, modified };
-        Ok(Entry { path, looks, kind })
+        let owner = (header.uid().unwrap_or(0), header.gid().unwrap_or(0));
+        Ok(Entry {
+            path,
+            looks,
+            owner,
+            kind,
+        })
     }
 
     fn read_long_name(&mut self, size: u64) -> Result<Vec<u8>, UnpackError> {
@@ -290,11 +325,11 @@ fn check_sum(header: &Header) -> Result<(), UnpackError> {
     }
 }
 
-fn mode(header: &Header, path: &[u8]) -> Result<u32, UnpackError> {
+fn mode(header: &Header, path: &[u8], is_layer: bool) -> Result<u32, UnpackError> {
     let mode = header
         .mode()
         .map_err(|_| UnpackError::refused(path, "has a mode that is not a number"))?;
-    if mode & SPECIAL_MODE_BITS != 0 {
+    if mode & SPECIAL_MODE_BITS != 0 && !is_layer {
         return Err(UnpackError::refused(
             path,
             "has the setuid, setgid or sticky bit",

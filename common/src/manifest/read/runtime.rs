@@ -1,18 +1,23 @@
 //! Reads a runtime: the plugin, its version, and what to run.
 
 use crate::application::{Program, RuntimeSpec};
-use crate::id::PluginName;
+use crate::id::{InstanceTypeName, PluginName};
 
 use super::super::runtime::{self, DOCUMENT_ROOT, LAUNCH_COMMAND, takes};
 use super::super::tree::Node;
 use super::{Read, name, need, text};
 
 /// Reads the runtime of an instance type.
-pub(super) fn program(node: &Node) -> Read<RuntimeSpec> {
+pub(super) fn program(node: &Node, owner: &InstanceTypeName) -> Read<RuntimeSpec> {
     let plugin = text(need(node, "plugin")?)?;
     let parameters = node.get("parameters");
     let parameter = |key| parameters.filter(|_| takes(&plugin, key))?.get(key);
-    let program = if let Some(command) = parameter(LAUNCH_COMMAND) {
+    let program = if plugin == runtime::IMAGE {
+        Program::Image(Box::new(super::image::image(
+            need(node, "parameters")?,
+            owner,
+        )?))
+    } else if let Some(command) = parameter(LAUNCH_COMMAND) {
         Program::Command {
             launch_command: text(command)?,
         }

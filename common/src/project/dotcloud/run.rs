@@ -33,7 +33,7 @@ pub(super) fn add(service: &Service, source: &Source<'_>, draft: &mut Draft) {
         Program::Shell(text) => {
             text.contains("PORT") || text.contains("gunicorn") || text.contains("plackup")
         }
-        Program::Files(_) | Program::Pages(_) => true,
+        Program::Files(_) | Program::Pages(_) | Program::Image(_) => true,
     };
     let first = all.iter().position(is_server).unwrap_or(0);
     if all.is_empty() {
@@ -53,7 +53,7 @@ pub(super) fn add(service: &Service, source: &Source<'_>, draft: &mut Draft) {
         draft.processes.push(process);
     }
     if service.kind == ServiceKind::Node {
-        tell_fixed_port(service, source, draft);
+        add_fixed_port(service, source, draft);
     }
     if !service.base.is_empty() && source.has(&format!("{}nginx.conf", service.base)) {
         draft.notice(format!(
@@ -217,7 +217,7 @@ fn add_hooks(
 }
 
 /// Node.js programs had to listen on 8080, and many contain that number.
-fn tell_fixed_port(service: &Service, source: &Source<'_>, draft: &mut Draft) {
+fn add_fixed_port(service: &Service, source: &Source<'_>, draft: &mut Draft) {
     let files = source.paths.iter().filter(|path| {
         let name = path.strip_prefix(&service.base).unwrap_or_default();
         !name.contains('/') && [".js", ".coffee"].iter().any(|end| name.ends_with(end))
@@ -227,7 +227,13 @@ fn tell_fixed_port(service: &Service, source: &Source<'_>, draft: &mut Draft) {
         let line = (1..)
             .zip(text.lines())
             .find(|(_, line)| line.contains("8080") && !line.contains("PORT"));
-        if let Some((number, _)) = line {
+        let server = draft
+            .processes
+            .last_mut()
+            .filter(|process| !process.is_worker && source.may_fix_port());
+        if let Some((_, server)) = line.zip(server) {
+            server.keys.insert("port", 8080.into());
+        } else if let Some((number, _)) = line {
             draft.notice(format!(
                 "{file}:{number} listens on 8080: use the port in PORT instead, as in `listen(process.env.PORT || 8080)`"
             ));

@@ -105,6 +105,9 @@ impl Service {
             environment: pairs(node.get("environment")).into_iter().collect(),
             build_variables: variables("SERVICE", node),
         };
+        for package in texts(node.get("systempackages")) {
+            crate::project::apt::add(&package, &service.why, source, draft);
+        }
         service.tell(file, node, draft);
         Ok(Some(service))
     }
@@ -112,12 +115,6 @@ impl Service {
     /// Reports what is not carried over.
     fn tell(&self, file: &str, node: &Node, draft: &mut Draft) {
         let name = &self.name;
-        for package in texts(node.get("systempackages")) {
-            draft.notice(format!(
-                "{}: `{package}` must be installed on the nodes: ask their administrator to run `apt-get install {package}`",
-                self.why
-            ));
-        }
         for entry in node
             .entries()
             .iter()

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use common::api::VersionState;
-use common::application::{ServiceSpec, VersionSpec};
+use common::application::{InstanceTypeSpec, ServiceSpec, VersionSpec};
 use common::assignment::PackageReference;
 use common::digest::Digest;
 use common::id::{ApplicationId, VersionId, VersionNumber, WorkspaceStub};
@@ -76,6 +76,8 @@ pub struct Deployed {
     pub suggested_keep: Vec<KeptPath>,
     /// True if `package` contains versions of languages that its build fetched.
     pub has_fetched_languages: bool,
+    /// The types with images, as their tags were resolved. Empty to resolve them now.
+    pub pinned: Vec<InstanceTypeSpec>,
 }
 
 impl State {
@@ -93,6 +95,13 @@ impl State {
             origin: application.origins.last().cloned(),
             suggested_keep: version.spec.keep.clone(),
             has_fetched_languages: version.spec.fetched_languages().next().is_some(),
+            pinned: version
+                .spec
+                .instance_types
+                .iter()
+                .filter(|one| one.runtime.image().is_some())
+                .cloned()
+                .collect(),
         })
     }
 }

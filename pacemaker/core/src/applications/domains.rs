@@ -167,7 +167,7 @@ pub(super) fn answers<'version>(
 fn routed(version: &Version) -> Vec<&InstanceTypeName> {
     let types = version.spec.instance_types.iter();
     types
-        .filter(|instance_type| !instance_type.standalone)
+        .filter(|instance_type| instance_type.is_public())
         .map(|instance_type| &instance_type.name)
         .collect()
 }

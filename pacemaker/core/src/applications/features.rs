@@ -41,6 +41,10 @@ pub(super) fn needs_of_version(spec: &VersionSpec) -> Option<Feature> {
     let of_build = (is_clean || spec.fetched_languages().next().is_some()).then_some(
         Feature::third("clean builds, and fetched versions of languages"),
     );
+    let of_release = release
+        .as_ref()
+        .and_then(|release| release.instance_type.as_ref())
+        .map(|_| Feature::third("`instance` of release commands"));
     let of_services = services.iter().map(|service| {
         (!service.extensions.is_empty()).then_some(Feature::third("`extensions` of services"))
     });
@@ -48,7 +52,7 @@ pub(super) fn needs_of_version(spec: &VersionSpec) -> Option<Feature> {
         of_types
             .chain(of_services)
             .chain(of_version)
-            .chain([of_keep, of_logs, of_build]),
+            .chain([of_keep, of_logs, of_build, of_release]),
     )
 }
 
@@ -56,7 +60,8 @@ fn needs_of_instance_type(spec: &InstanceTypeSpec) -> Option<Feature> {
     let InstanceTypeSpec {
         name: _,
         quantity: _,
-        runtime: _,
+        runtime,
+        sandbox,
         startup: _,
         placement: _,
         hostnames: _,
@@ -75,6 +80,10 @@ fn needs_of_instance_type(spec: &InstanceTypeSpec) -> Option<Feature> {
     } = spec;
     let has_command = crons.iter().any(|cron| cron.command.is_some());
     let features = [
+        (
+            runtime.image().is_some() || !sandbox.is_usual(),
+            Feature::third("images, `apt`, `port` and `public`"),
+        ),
         (*leased, Feature::third("leases for `exclusive: true`")),
         (!timeouts.is_usual(), Feature::second("`timeouts`")),
         (!https.is_usual(), Feature::second("`https`")),

@@ -128,7 +128,11 @@ impl State {
     }
 
     /// The backends of one type of one version, sorted by instance.
-    fn backends(&self, version: &Version, instance_type: &InstanceTypeSpec) -> Vec<Backend> {
+    pub(crate) fn backends(
+        &self,
+        version: &Version,
+        instance_type: &InstanceTypeSpec,
+    ) -> Vec<Backend> {
         let exposed: Vec<&Instance> = version
             .instances
             .iter()
@@ -278,7 +282,7 @@ fn routed_types(version: &Version) -> impl Iterator<Item = &InstanceTypeSpec> {
         .spec
         .instance_types
         .iter()
-        .filter(|instance_type| !instance_type.standalone)
+        .filter(|instance_type| instance_type.is_public())
 }
 
 /// The versions that the application's shared names lead to, the latest target last.

@@ -115,6 +115,9 @@ impl State {
     fn type_view(&self, version: &Version, spec: &InstanceTypeSpec) -> InstanceTypeView {
         InstanceTypeView {
             name: spec.name.clone(),
+            image: spec.runtime.image().map(|image| image.source.to_string()),
+            interpolates: spec.runtime.image().is_some_and(|image| image.interpolates),
+            port: spec.sandbox.port,
             quantity: version.quantity(&spec.name),
             hostnames: spec.hostnames.clone(),
             instances: version

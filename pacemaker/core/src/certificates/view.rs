@@ -102,7 +102,7 @@ impl State {
         };
         let known = self.certificates.by_name();
         let types = version.spec.instance_types.iter();
-        let routed = types.filter(|instance_type| !instance_type.standalone);
+        let routed = types.filter(|instance_type| instance_type.is_public());
         let views = routed.flat_map(|one| {
             let names = self.current_hostnames(application, version, one);
             names.into_iter().enumerate().map(|(place, name)| {

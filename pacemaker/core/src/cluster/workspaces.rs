@@ -106,6 +106,7 @@ impl LogCommand for DeleteWorkspace {
             ));
         }
         change.state.workspaces.remove(&id);
+        change.state.registries.remove(&id);
         Ok(Outcome::Done)
     }
 }

@@ -1,10 +1,11 @@
 //! What a node should run, derived from the state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::application::InstanceTypeSpec;
 use common::assignment::{AssignedBuild, AssignedInstance, Assignment, PackageReference, Subject};
 use common::id::{InstanceId, InstanceTypeName, JobId, NodeId};
+use common::image::{ImageSpec, RegistryAccess};
 use common::instance::InstanceGoal;
 use common::job::StepName;
 
@@ -54,7 +55,12 @@ impl State {
         let application = self.applications.get(&instance.application)?;
         let version = application.versions.get(&instance.version)?;
         let spec = version.instance_type(&instance.instance_type)?;
-        self.instance_of(application, version, spec, (instance.id, instance.goal))
+        self.instance_of(
+            application,
+            version,
+            spec,
+            (instance.id, instance.goal, instance.node),
+        )
     }
 
     /// An instance of a type, as its node's assignment describes it.
@@ -63,10 +69,10 @@ impl State {
         application: &Application,
         version: &Version,
         spec: &InstanceTypeSpec,
-        (id, goal): (InstanceId, InstanceGoal),
+        (id, goal, node): (InstanceId, InstanceGoal, NodeId),
     ) -> Option<AssignedInstance> {
-        let mut env = spec.env.clone();
-        let secrets = version.add_variables(&mut env, Some(&spec.name));
+        let (env, secrets) = version.environment_of(spec);
+        let mut services = version.service_credentials();
         Some(AssignedInstance {
             id,
             goal,
@@ -77,7 +83,8 @@ impl State {
             startup: spec.startup.clone(),
             env,
             secrets,
-            services: version.service_credentials(),
+            network: self.network_of(node, (application, version, spec), &mut services),
+            services,
             // A managed server has a port, although no router uses it.
             standalone: spec.standalone && application.serves.is_none(),
             // Before protocol version 3, only managed servers ran without a lease.
@@ -113,7 +120,16 @@ impl State {
         }
         let prepare = version.spec.prepare.as_ref()?;
         let mut env = prepare.env.clone();
-        let secrets = version.add_variables(&mut env, None);
+        let mut secrets = version.add_variables(&mut env, None);
+        let images: Vec<ImageSpec> = version.spec.images().cloned().collect();
+        for (host, registry) in self
+            .registries_of(application.workspace)
+            .filter(|_| !images.is_empty())
+        {
+            let name = RegistryAccess::variable(host);
+            env.insert(name.clone(), registry.access.0.clone());
+            secrets.insert(name);
+        }
         Some(AssignedBuild {
             job,
             subject: self.subject(application, version)?,
@@ -125,6 +141,9 @@ impl State {
             services: version.service_credentials(),
             home: version.home(),
             timeout: BUILD_TIMEOUT,
+            images,
+            apt: prepare.apt.clone(),
+            network: None,
             // The cache of another node is older than the last build, and may have older packages.
             is_clean: prepare.is_clean
                 || application
@@ -145,18 +164,27 @@ impl State {
         version: &Version,
     ) -> Option<AssignedBuild> {
         let release = version.spec.release.as_ref()?;
-        let mut env = release.env.clone();
-        let secrets = version.add_variables(&mut env, None);
-        let runtime = version.spec.instance_types.first();
+        let spec = version.release_type()?;
+        let (env, secrets) = if release.instance_type.is_some() {
+            version.environment_of(spec)
+        } else {
+            let mut env = release.env.clone();
+            let secrets = version.add_variables(&mut env, None);
+            (env, secrets)
+        };
+        let mut services = version.service_credentials();
         Some(AssignedBuild {
             job: record.job.id,
             subject: self.subject(application, version)?,
             source: version.package.clone()?,
-            runtime: runtime.map(|spec| spec.runtime.clone()),
+            runtime: Some(spec.runtime.clone()),
             scripts: vec![release.script.clone()],
             env,
             secrets,
-            services: version.service_credentials(),
+            network: self.network_of(record.builder?, (application, version, spec), &mut services),
+            services,
+            images: Vec::new(),
+            apt: Vec::new(),
             home: version.home(),
             timeout: release.timeout,
             is_clean: false,
@@ -198,12 +226,40 @@ impl State {
     ) -> BTreeMap<InstanceTypeName, String> {
         let types = version.spec.instance_types.iter();
         types
-            .filter(|spec| !spec.standalone)
+            .filter(|spec| spec.is_public())
             .filter_map(|spec| {
                 let host = self.internal_host(application, version, spec)?;
                 Some((spec.name.clone(), format!("http://{host}/")))
             })
             .collect()
+    }
+}
+
+impl Version {
+    /// The variables of a type with those of services and settings, and the names of the secret ones.
+    pub(crate) fn environment_of(
+        &self,
+        spec: &InstanceTypeSpec,
+    ) -> (BTreeMap<String, String>, BTreeSet<String>) {
+        let mut env = spec.env.clone();
+        if spec.runtime.image().is_some_and(|image| image.interpolates) {
+            common::credentials::mark_templates(&mut env);
+        }
+        let secrets = self.add_variables(&mut env, Some(&spec.name));
+        (env, secrets)
+    }
+
+    /// The type in whose runtime the release commands run.
+    pub(crate) fn release_type(&self) -> Option<&InstanceTypeSpec> {
+        match self
+            .spec
+            .release
+            .as_ref()
+            .and_then(|release| release.instance_type.as_ref())
+        {
+            Some(name) => self.instance_type(name),
+            None => self.spec.instance_types.first(),
+        }
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use common::application::ServiceSpec;
-use common::assignment::AssignedInstance;
+use common::application::{Program, ServiceSpec};
+use common::assignment::{AssignedInstance, PackageReference};
 use common::id::{ApplicationId, InstanceId, InstanceTypeName, NodeId};
 use common::instance::{InstanceGoal, InstanceState};
 use common::node::Role;
@@ -44,7 +44,7 @@ impl State {
         let application = self.find_application(application)?;
         let current = || to_run_in(application);
         let version = self.waiting_release(application).map_or_else(current, Ok)?;
-        let version = self.with_all_services(application, version);
+        let version = on_system_of_node(self.with_all_services(application, version));
         self.one_off_of((application, &version), None, id, tried)
     }
 
@@ -113,8 +113,14 @@ impl State {
             let id = node.node.id;
             (!has_it(id), node.instances.len(), id)
         });
-        let goal = (id, InstanceGoal::Running);
-        let assigned = self.instance_of(application, version, spec, goal);
+        let assigned = node.and_then(|node| {
+            self.instance_of(
+                application,
+                version,
+                spec,
+                (id, InstanceGoal::Running, node.node.id),
+            )
+        });
         let Some((node, mut assigned)) = node.zip(assigned) else {
             return Err(reject(
                 RejectionCode::NotOffered,
@@ -147,8 +153,12 @@ impl State {
                 && instance.seen.state == InstanceState::Running;
             let version = application.versions.get(&instance.version)?;
             let spec = version.instance_type(&instance.instance_type)?;
-            let assigned =
-                self.instance_of(application, version, spec, (id, InstanceGoal::Running))?;
+            let assigned = self.instance_of(
+                application,
+                version,
+                spec,
+                (id, InstanceGoal::Running, instance.node),
+            )?;
             is_here.then_some((instance.node, assigned))
         };
         found().ok_or_else(|| {
@@ -161,6 +171,22 @@ impl State {
             )
         })
     }
+}
+
+/// The version for the client of a service, which needs the programs and the network of the node, and no image.
+fn on_system_of_node(mut version: Version) -> Version {
+    let has_images = version.spec.images().next().is_some();
+    for spec in &mut version.spec.instance_types {
+        spec.sandbox.port = None;
+        if has_images {
+            spec.runtime.program = Program::Environment;
+            spec.startup.clear();
+        }
+    }
+    if has_images {
+        version.package = Some(PackageReference::nothing());
+    }
+    version
 }
 
 fn to_run_in(application: &Application) -> Result<&Version, Rejection> {

@@ -51,10 +51,8 @@ impl State {
         let chosen = hearts
             .map(|node| node.node.id)
             .min_by_key(|node| chance(*node));
-        let (instance_type, plugin) = (
-            InstanceTypeName::parse(INSTANCE_TYPE),
-            PluginName::parse(RUNTIME),
-        );
+        let instance_type = InstanceTypeName::parse(INSTANCE_TYPE);
+        let plugin = PluginName::parse(RUNTIME);
         let (Some(node), Ok(instance_type), Ok(plugin)) = (chosen, instance_type, plugin) else {
             let why = "no live heart can do this: `pm node list` shows the nodes";
             return Err(reject(RejectionCode::NotOffered, why));
@@ -95,6 +93,7 @@ impl State {
             directories: Vec::new(),
             shared_directories: Vec::new(),
             keep: None,
+            network: None,
             limits: Limits::default(),
             health: None,
             stop: StopSpec::default(),

@@ -83,12 +83,12 @@ fn interrupted() -> Failure {
     }
 }
 
-/// Chooses a node that could run the application, with the runtime and the files of its first type.
+/// Chooses a node that could run the application, with the runtime and the files of the commands' type.
 fn assign_release(new_plan: &PlanBuilder<'_>, job: &JobRecord) -> Option<Action> {
     let state = new_plan.state;
     let application = state.applications.get(&job.job.application)?;
     let version = application.versions.get(&job.job.version_number)?;
-    let spec = version.spec.instance_types.first()?;
+    let spec = version.release_type()?;
     let nodes = state.instance_nodes(None).filter(|node| {
         let sighting = new_plan.sightings.hearts.get(&node.node.id);
         let knows_release =

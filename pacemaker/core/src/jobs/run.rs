@@ -142,8 +142,8 @@ impl State {
     ) -> Option<AssignedBuild> {
         let run = record.run.as_ref()?;
         let spec: &InstanceTypeSpec = version.instance_type(&run.instance_type)?;
-        let mut env = spec.env.clone();
-        let secrets = version.add_variables(&mut env, Some(&spec.name));
+        let (env, secrets) = version.environment_of(spec);
+        let mut services = version.service_credentials();
         let command = run.command.as_ref();
         Some(AssignedBuild {
             job: record.job.id,
@@ -153,7 +153,10 @@ impl State {
             scripts: spec.startup.clone(),
             env,
             secrets,
-            services: version.service_credentials(),
+            network: self.network_of(record.builder?, (application, version, spec), &mut services),
+            services,
+            images: Vec::new(),
+            apt: Vec::new(),
             home: version.home(),
             timeout: LIFE,
             is_release: false,

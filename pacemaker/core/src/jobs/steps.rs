@@ -320,6 +320,7 @@ mod tests {
         assert_eq!(short, STARTING_STEPS);
 
         spec.prepare = Some(PrepareSpec {
+            apt: Vec::new(),
             runtime: None,
             scripts: Vec::new(),
             env: BTreeMap::new(),

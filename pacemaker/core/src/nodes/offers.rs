@@ -7,6 +7,7 @@ use common::application::{InstanceTypeSpec, PlacementSpec, RuntimeSpec, VersionS
 use common::digest::Digest;
 use common::fetched_language::{FETCHED, FetchableLanguage};
 use common::id::NodeId;
+use common::image::Ability;
 use common::manifest::runtime;
 use common::node::{NodeDescription, NodeState, Role};
 use common::protocol::ProtocolVersion;
@@ -68,6 +69,14 @@ impl State {
         })
     }
 
+    /// True if a node that takes work has this ability.
+    #[must_use]
+    pub fn is_able(&self, ability: Ability) -> bool {
+        self.nodes
+            .values()
+            .any(|node| node.takes_work() && has_ability(&node.node.description, ability))
+    }
+
     /// Nodes that could build a version.
     pub(crate) fn builder_nodes(&self, spec: &VersionSpec) -> impl Iterator<Item = &NodeRecord> {
         let runtime = spec
@@ -81,6 +90,9 @@ impl State {
                 && spec
                     .fetched_languages()
                     .all(|language| can_fetch(description, language))
+                && spec
+                    .build_abilities()
+                    .all(|ability| has_ability(description, ability))
         })
     }
 
@@ -129,13 +141,52 @@ impl State {
 
 /// True if the node's agent can fetch a language, and the node has the package manager for it.
 fn can_fetch(description: &NodeDescription, language: &FetchableLanguage) -> bool {
-    let has = |plugin: &str, version: &str| {
-        let mut runtimes = description.runtimes.iter();
-        runtimes.any(|(name, versions)| {
-            name.as_str() == plugin && versions.iter().any(|one| one == version)
-        })
+    has_version(description, language.plugin, FETCHED)
+        && has_version(description, language.fetched_with, runtime::LATEST)
+}
+
+fn has_version(description: &NodeDescription, plugin: &str, version: &str) -> bool {
+    let mut runtimes = description.runtimes.iter();
+    runtimes.any(|(name, versions)| {
+        name.as_str() == plugin && versions.iter().any(|one| one == version)
+    })
+}
+
+/// True if the node reports this ability.
+pub(crate) fn has_ability(description: &NodeDescription, ability: Ability) -> bool {
+    has_version(description, runtime::IMAGE, ability.version())
+}
+
+/// The ability that a node needs for the sandboxes of a type, if they are not ordinary ones.
+fn ability_for(spec: &InstanceTypeSpec) -> Option<Ability> {
+    let ability = if spec.sandbox.has_apt {
+        Ability::Apt
+    } else {
+        Ability::Images
     };
-    has(language.plugin, FETCHED) && has(language.fetched_with, runtime::LATEST)
+    (!spec.sandbox.is_usual() || spec.runtime.image().is_some()).then_some(ability)
+}
+
+/// Refuses a version that needs an ability which no node has.
+fn check_abilities(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
+    let mut needed = spec
+        .build_abilities()
+        .chain(spec.instance_types.iter().filter_map(ability_for));
+    let Some(ability) = needed
+        .find(|ability| state.instance_nodes(None).next().is_some() && !state.is_able(*ability))
+    else {
+        return Ok(());
+    };
+    let what = match ability {
+        Ability::Images | Ability::Network => "run images, or types with `port` or `public`",
+        Ability::Buildah => "build a Dockerfile",
+        Ability::Apt => "install the packages under `apt`",
+    };
+    let why = format!(
+        "no node can {what}: a node needs {}. Restart its agent after that",
+        ability.needs()
+    );
+    Err(reject(RejectionCode::NotOffered, why))
 }
 
 /// True if the node has this version of this runtime.
@@ -156,6 +207,7 @@ pub(crate) fn has_files(description: &NodeDescription, placement: &PlacementSpec
 pub(crate) fn suits(description: &NodeDescription, spec: &InstanceTypeSpec) -> bool {
     let placement = &spec.placement;
     offers(description, &spec.runtime)
+        && ability_for(spec).is_none_or(|ability| has_ability(description, ability))
         && has_files(description, placement)
         && placement
             .tags
@@ -169,6 +221,7 @@ pub(crate) fn suits(description: &NodeDescription, spec: &InstanceTypeSpec) -> b
 
 /// Refuses a version that no node could run or build, and lists the alternatives.
 pub(crate) fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
+    check_abilities(state, spec)?;
     for instance_type in &spec.instance_types {
         if state.has_feasible_node(instance_type, &[]) {
             continue;
@@ -257,7 +310,7 @@ fn not_offered(state: &State, subject: &str, runtime: &RuntimeSpec) -> Rejection
     } = runtime;
     let offered = offered(state);
     // The runtimes of `pm` itself have one version, and cannot be installed.
-    let is_own = [runtime::SHELL, runtime::STATIC].contains(&plugin.as_str());
+    let is_own = [runtime::SHELL, runtime::STATIC, runtime::IMAGE].contains(&plugin.as_str());
     let advice = match is_own {
         true => "",
         false => {

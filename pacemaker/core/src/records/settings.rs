@@ -15,3 +15,14 @@ pub enum Value {
     /// Visible only to the application.
     Secret(Sealed),
 }
+
+/// A registry from which the applications of a workspace pull images.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Registry {
+    /// The host that is asked instead.
+    pub mirror: Option<String>,
+    /// The user name.
+    pub username: Option<String>,
+    /// A [`RegistryAccess`](common::image::RegistryAccess) as JSON, sealed under the name of its variable.
+    pub access: Sealed,
+}

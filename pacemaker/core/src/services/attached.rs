@@ -342,7 +342,7 @@ impl State {
     }
 
     /// Other applications that use services of this one, each with the service.
-    pub(super) fn borrowers(
+    pub(crate) fn borrowers(
         &self,
         id: ApplicationId,
     ) -> impl Iterator<Item = (&Application, &ServiceReference)> {

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use common::application::{
-    HttpsSpec, InstanceTypeSpec, Limits, PlacementSpec, Program, RuntimeSpec, ServiceSpec,
-    StopSpec, TimeoutsSpec, VersionSpec,
+    HttpsSpec, InstanceTypeSpec, Limits, PlacementSpec, Program, RuntimeSpec, SandboxSpec,
+    ServiceSpec, StopSpec, TimeoutsSpec, VersionSpec,
 };
 use common::assignment::PackageReference;
 use common::id::{
@@ -395,6 +395,7 @@ fn spec(server: &Server, name: ApplicationName) -> Result<VersionSpec, NameError
                 program: Program::Environment,
             },
             startup: Vec::new(),
+            sandbox: SandboxSpec::default(),
             placement: PlacementSpec::default(),
             hostnames: Vec::new(),
             // No router sends requests there, but its heart still gives it a port.

@@ -65,6 +65,7 @@ impl Transition<'_> {
         }
         for id in rerouted {
             self.finish_routes(id);
+            self.renew_peers(id);
         }
         for id in std::mem::take(&mut self.applications) {
             if let Some(application) = self.state.applications.get_mut(&id) {

@@ -38,6 +38,7 @@ pub(crate) fn shell_runtime() -> RuntimeSpec {
 
 pub(crate) fn instance_type(name: &str, quantity: u32) -> InstanceTypeSpec {
     InstanceTypeSpec {
+        sandbox: common::application::SandboxSpec::default(),
         name: InstanceTypeName::parse(name).unwrap(),
         quantity,
         runtime: shell_runtime(),
@@ -102,6 +103,7 @@ pub(crate) fn version_spec(
 pub(crate) fn with_prepare(spec: VersionSpec) -> VersionSpec {
     VersionSpec {
         prepare: Some(PrepareSpec {
+            apt: Vec::new(),
             runtime: Some(shell_runtime()),
             scripts: vec![ShellScript {
                 commands: vec!["make".to_owned()],

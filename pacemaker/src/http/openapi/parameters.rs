@@ -82,6 +82,7 @@ fn schema(name: &str, generator: &mut SchemaGenerator) -> Value {
         "after" | "before" | "limit" | "number" | "offset" | "tail" | "term" => {
             return json!({ "type": "integer", "minimum": 0 });
         }
+        "registry" => return json!({ "type": "string", "pattern": "^[-.A-Za-z0-9]+(:[0-9]+)?$" }),
         "completed" | "follow" | "wait" => return json!({ "type": "boolean" }),
         // Every value can be written as text.
         _ => return json!({ "type": "string" }),

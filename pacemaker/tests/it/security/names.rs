@@ -61,6 +61,7 @@ impl Names {
             "{session}",
             "{channel}",
             "{drain}",
+            "{registry}",
         ];
         numbers
             .iter()

@@ -7,8 +7,8 @@ use common::api::tokens::CreateToken;
 use common::api::{
     account, applications, backups, buckets, certificates, changes, cluster, cluster_backups,
     crons, dns, domains, git, imports, instances, jobs, log_drains, nodes, notifications, offers,
-    packages, people, recovery, repositories, routes, runs, runtimes, services, sessions, settings,
-    ssh_keys, statistics, tokens, upgrades, why, workspaces,
+    packages, people, recovery, registries, repositories, routes, runs, runtimes, services,
+    sessions, settings, ssh_keys, statistics, tokens, upgrades, why, workspaces,
 };
 use common::digest::Digest;
 use common::id::{NodeId, WorkspaceStub};
@@ -105,6 +105,10 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("get", log_drains::LIST.path, User(Viewer)),
     ("post", log_drains::ADD.path, User(Developer)),
     ("delete", log_drains::REMOVE.path, User(Developer)),
+    ("get", registries::LIST.path, User(Developer)),
+    ("post", registries::ADD.path, User(Operator)),
+    ("delete", registries::REMOVE.path, User(Operator)),
+    ("post", registries::HOOK.path, Everyone),
     ("get", services::SIZES.path, User(Viewer)),
     ("post", services::BACK_UP.path, User(Developer)),
     ("post", services::RESTORE.path, User(Developer)),
@@ -419,7 +423,7 @@ fn trusting(cluster: &Secure) -> reqwest::ClientBuilder {
 }
 
 /// The parameters of paths that are numbers.
-const NUMBERED: [&str; 10] = [
+const NUMBERED: [&str; 11] = [
     "{application}",
     "{version}",
     "{job}",
@@ -429,6 +433,7 @@ const NUMBERED: [&str; 10] = [
     "{session}",
     "{channel}",
     "{drain}",
+    "{registry}",
     "{person}",
 ];
 

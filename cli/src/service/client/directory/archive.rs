@@ -1,14 +1,15 @@
 //! Packs and unpacks directories with `tar`, which supports every kind of file.
 
 use std::collections::VecDeque;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread::JoinHandle;
 
-use common::assignment::DISK_KEPT_BYTES;
+use common::assignment::{DISK_KEPT_BYTES, service_of_directory};
+use common::image::VOLUMES;
 use flate2::Compression;
 use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
@@ -104,6 +105,13 @@ pub(super) fn unpack(input: impl Read, directory: &Path) -> Result<(), CommandEr
     };
     let mut command = tar();
     command.args(["--extract", "--preserve-permissions", "--file=-"]);
+    // With volumes, this runs as root of a user namespace. The application's other files belong to that user.
+    let is_volumes = |name: &OsStr| {
+        service_of_directory(&name.to_string_lossy()) == VOLUMES || name == super::ARRIVING
+    };
+    if !directory.iter().any(is_volumes) {
+        command.arg("--no-same-owner");
+    }
     command.arg(option("--directory=", directory));
     let mut running = TarProcess::start(command.stdin(Stdio::piped()).stdout(Stdio::null()))?;
     let mut pipe = running.child.stdin.take();
@@ -135,7 +143,8 @@ pub(super) fn unpack(input: impl Read, directory: &Path) -> Result<(), CommandEr
 
 fn tar() -> Command {
     let mut tar = Command::new("tar");
-    tar.env("LC_ALL", "C").args(["--xattrs", "--acls"]);
+    tar.env("LC_ALL", "C")
+        .args(["--xattrs", "--acls", "--numeric-owner"]);
     tar
 }
 

@@ -18,6 +18,7 @@ pub(super) fn with_release(spec: VersionSpec) -> VersionSpec {
     };
     VersionSpec {
         release: Some(ReleaseSpec {
+            instance_type: None,
             script,
             timeout: Span::seconds(600),
             env: BTreeMap::new(),

@@ -1,0 +1,314 @@
+//! Applies the layers of an untrusted container image to a directory, one after the other.
+//!
+//! Unlike a package, a layer may replace and remove what earlier ones have created, and write through their links, as
+//! in `lib/x` with `lib -> usr/lib`. So the kernel resolves every parent as if the directory were the root, and the
+//! last component is never followed. Devices, set-user-ID bits and extended attributes (file capabilities) are dropped.
+
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::fs::{self, File, Permissions};
+use std::io::{self, Read};
+use std::os::fd::AsRawFd as _;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{PermissionsExt as _, lchown, symlink};
+use std::path::{Component, Path, PathBuf};
+
+use host::remove_if_present;
+use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
+use rustix::io::Errno;
+
+use super::archive::{Archive, Entry, EntryKind};
+use super::{Limits, UnpackError, stream};
+
+/// The prefix of an entry that removes the one without it.
+const WHITEOUT: &[u8] = b".wh.";
+
+/// The entry that removes what earlier layers have put into its directory.
+const OPAQUE: &str = ".wh..wh..opq";
+
+/// The user `nobody`, who gets the files of users outside of an application's range.
+const OVERFLOW: u16 = 65_534;
+
+/// How often to resolve a path. The kernel gives up if anything on the machine is renamed or mounted meanwhile.
+const RESOLVE_TRIES: usize = 256;
+
+/// The user IDs on the node that stand for those in an image. Groups have the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Owners {
+    /// The ID for root.
+    pub root: u32,
+    /// The number that is added to all others.
+    pub offset: u32,
+}
+
+impl Owners {
+    /// The ID on the node for one in the image.
+    #[must_use]
+    pub fn on_node(self, id: u64) -> u32 {
+        match u16::try_from(id).unwrap_or(OVERFLOW) {
+            0 => self.root,
+            id => self.offset + u32::from(id),
+        }
+    }
+}
+
+/// The root directory of an image. Nothing else may change it while this is used.
+#[derive(Debug)]
+pub struct ImageTree {
+    root: File,
+    /// None if owners cannot be changed.
+    owners: Option<Owners>,
+    limits: Limits,
+    entries: u64,
+    bytes: u64,
+}
+
+/// An entry of an open directory.
+#[derive(Debug)]
+struct Location {
+    _parent: File,
+    path: PathBuf,
+}
+
+impl ImageTree {
+    /// Opens an existing directory. The limits apply to all layers together.
+    ///
+    /// # Errors
+    /// If it cannot be opened.
+    pub fn open(directory: &Path, owners: Option<Owners>, limits: Limits) -> io::Result<Self> {
+        Ok(Self {
+            root: File::open(directory)?,
+            owners,
+            limits,
+            entries: 0,
+            bytes: 0,
+        })
+    }
+
+    /// Opens a path as a process in the image would.
+    ///
+    /// # Errors
+    /// The error of the system call.
+    pub fn resolve(&self, path: &Path, flags: OFlags) -> io::Result<File> {
+        let inside = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
+        let open = |_| {
+            openat2(
+                &self.root,
+                Path::new("/").join(path),
+                flags | OFlags::CLOEXEC,
+                Mode::empty(),
+                inside,
+            )
+        };
+        let opened = (0..RESOLVE_TRIES)
+            .map(open)
+            .find(|opened| !matches!(opened, Err(Errno::AGAIN)));
+        Ok(opened.unwrap_or(Err(Errno::AGAIN))?.into())
+    }
+
+    /// Removes what is at a path, and lets `create` put something there.
+    ///
+    /// # Errors
+    /// If the path is the root, or cannot be written.
+    pub fn replace(
+        &mut self,
+        path: &Path,
+        create: impl FnOnce(&Path) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let location = self.locate(path)?;
+        remove_if_present(&location.path)?;
+        create(&location.path)
+    }
+
+    /// Applies a layer: tar, compressed with gzip, zstd or not at all.
+    ///
+    /// # Errors
+    /// Says what was refused or failed. The caller must remove the directory.
+    pub fn apply(&mut self, layer: impl Read) -> Result<(), UnpackError> {
+        let mut archive = Archive::of_layer(stream::open(layer, &self.limits)?, &self.limits);
+        // Whiteouts only concern earlier layers.
+        let mut created = BTreeSet::new();
+        while let Some(entry) = archive.next_entry()? {
+            let path = self.checked(&entry.path)?;
+            let size = if let EntryKind::File { size } = entry.kind {
+                size
+            } else {
+                0
+            };
+            self.count(size)?;
+            let failed = |source| UnpackError::write(Path::new("/").join(&path), source);
+            let file = self.add(&entry, &path, &mut created).map_err(failed)?;
+            match file {
+                Some(file) => {
+                    archive.copy_content(size, &file, &path)?;
+                    file.set_modified(entry.looks.modified()).map_err(failed)?;
+                }
+                None if size > 0 => {
+                    return Err(UnpackError::refused(
+                        &entry.path,
+                        "is a whiteout with content",
+                    ));
+                }
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Creates or removes what an entry names. Returns a file that the caller must fill.
+    fn add(
+        &mut self,
+        entry: &Entry,
+        path: &Path,
+        created: &mut BTreeSet<PathBuf>,
+    ) -> io::Result<Option<File>> {
+        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
+            return Ok(None);
+        };
+        if let Some(hidden) = name.as_bytes().strip_prefix(WHITEOUT) {
+            match hidden {
+                _ if name == OPAQUE => self.clear(parent, created)?,
+                b"" | b"." | b".." => return Err(io::Error::other("a whiteout names no entry")),
+                _ => self.remove_earlier(&parent.join(OsStr::from_bytes(hidden)), created)?,
+            }
+            return Ok(None);
+        }
+        created.insert(path.to_owned());
+        let location = self.locate(path)?;
+        let target = &location.path;
+        let is_directory = matches!(entry.kind, EntryKind::Directory);
+        let stays = is_directory && target.symlink_metadata().is_ok_and(|found| found.is_dir());
+        if !stays {
+            remove_if_present(target)?;
+        }
+        let mut file = None;
+        match &entry.kind {
+            EntryKind::Directory if stays => {}
+            EntryKind::Directory => fs::create_dir(target)?,
+            EntryKind::File { .. } => file = Some(File::create_new(target)?),
+            EntryKind::SymbolicLink { target: text } => symlink(OsStr::from_bytes(text), target)?,
+            EntryKind::HardLink { target: other } => {
+                let other = self.checked(other).map_err(io::Error::other)?;
+                return fs::hard_link(&self.locate(&other)?.path, target).map(|()| None);
+            }
+            EntryKind::Special { .. } => return Ok(None),
+        }
+        self.own(target, entry.owner)?;
+        let mode = match (is_directory, self.owners) {
+            (true, Some(_)) => entry.looks.mode & 0o3777,
+            // Without root, later layers could not write there.
+            (true, None) => entry.looks.mode & 0o3777 | 0o700,
+            (false, _) => entry.looks.mode & 0o777,
+        };
+        if is_directory || file.is_some() {
+            fs::set_permissions(target, Permissions::from_mode(mode))?;
+        }
+        Ok(file)
+    }
+
+    /// Removes the entries of a directory that earlier layers have created.
+    fn clear(&mut self, directory: &Path, created: &BTreeSet<PathBuf>) -> io::Result<()> {
+        let opened = self.directory(directory)?;
+        for entry in fs::read_dir(name_of(&opened))?.collect::<io::Result<Vec<_>>>()? {
+            self.remove_earlier(&directory.join(entry.file_name()), created)?;
+        }
+        Ok(())
+    }
+
+    fn remove_earlier(&mut self, path: &Path, created: &BTreeSet<PathBuf>) -> io::Result<()> {
+        // Repeated whiteouts cost time too.
+        self.count(0).map_err(io::Error::other)?;
+        let location = self.locate(path)?;
+        let is_new = created
+            .range(path.to_owned()..)
+            .next()
+            .is_some_and(|first| first.starts_with(path));
+        if !is_new {
+            return remove_if_present(&location.path);
+        }
+        if location
+            .path
+            .symlink_metadata()
+            .is_ok_and(|found| found.is_dir())
+        {
+            self.clear(path, created)?;
+        }
+        Ok(())
+    }
+
+    /// Opens the parent of a path, which is created if necessary.
+    fn locate(&mut self, path: &Path) -> io::Result<Location> {
+        let (parent, name) = path
+            .parent()
+            .zip(path.file_name())
+            .ok_or(io::ErrorKind::InvalidInput)?;
+        let parent = self.directory(parent)?;
+        Ok(Location {
+            path: name_of(&parent).join(name),
+            _parent: parent,
+        })
+    }
+
+    fn directory(&mut self, path: &Path) -> io::Result<File> {
+        match self.resolve(path, OFlags::PATH | OFlags::DIRECTORY) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                self.count(0).map_err(io::Error::other)?;
+                let location = self.locate(path)?;
+                fs::create_dir(&location.path)?;
+                fs::set_permissions(&location.path, Permissions::from_mode(0o755))?;
+                self.own(&location.path, (0, 0))?;
+                File::open(&location.path)
+            }
+            opened => opened,
+        }
+    }
+
+    fn own(&self, path: &Path, (user, group): (u64, u64)) -> io::Result<()> {
+        self.owners.map_or(Ok(()), |owners| {
+            lchown(
+                path,
+                Some(owners.on_node(user)),
+                Some(owners.on_node(group)),
+            )
+        })
+    }
+
+    /// The path of an entry, relative to the root.
+    fn checked(&self, text: &[u8]) -> Result<PathBuf, UnpackError> {
+        let components = Path::new(OsStr::from_bytes(text)).components();
+        if components.clone().any(|one| one == Component::ParentDir) {
+            return Err(UnpackError::refused(text, "leads out of the image"));
+        }
+        if text.len() > self.limits.path_bytes || components.clone().count() > self.limits.depth {
+            return Err(UnpackError::refused(
+                text,
+                "is too long, or nested too deeply",
+            ));
+        }
+        Ok(components
+            .filter(|one| matches!(one, Component::Normal(_)))
+            .collect())
+    }
+
+    fn count(&mut self, bytes: u64) -> Result<(), UnpackError> {
+        self.entries += 1;
+        self.bytes = self.bytes.saturating_add(bytes);
+        for (used, limit, what) in [
+            (self.entries, self.limits.entries, "files and directories"),
+            (self.bytes, self.limits.total_bytes, "uncompressed bytes"),
+        ] {
+            if used > limit {
+                return Err(UnpackError::LimitExceeded { what, limit });
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A path that leads to an open file.
+fn name_of(file: &File) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,244 @@
+//! Container images: what a manifest says about them, and how a version uses them.
+//!
+//! ```text
+//! tag ──pacemaker──► digest, volumes, port ──build──► layers in the package ──heart──► the root of a sandbox
+//! Dockerfile ──────────────────────────────buildah──►
+//! ```
+//! To read how an image is deployed, read `pacemaker/src/images.rs`, `heart/src/build/images.rs` and
+//! `heart/src/image.rs`, in this order.
+
+mod config;
+pub mod interpolation;
+mod registry;
+mod volume;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::application::{InstanceTypeSpec, Program, RuntimeSpec, VersionSpec};
+use crate::digest::Digest;
+use crate::time::Span;
+
+pub use config::{HealthCommand, ImageConfig, is_http_port};
+pub use registry::{DOCKER_HUB, REGISTRY_PREFIX, RegistryAccess, is_reference, registry_name};
+pub use volume::{VOLUMES, VOLUMES_MAX, Volume, absolute_path, is_disposable};
+
+/// The key of notices about images in the response to a deployment.
+pub const NOTICE_KEY: &str = "images";
+
+/// How long an image may take to start by default. Many migrate their database first.
+pub const START_TIMEOUT: Span = Span::seconds(180);
+
+/// How long an image may take to stop by default, as in Docker. Some ignore the signal, and requests wait meanwhile.
+pub const STOP_GRACE: Span = Span::seconds(10);
+
+/// An ability that nodes report as a version of the image runtime.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ability {
+    /// Running images, and types with `port` or `public`.
+    Images,
+    /// Giving an instance its own network.
+    Network,
+    /// Building Dockerfiles.
+    Buildah,
+    /// Installing Debian packages for one application.
+    Apt,
+}
+
+impl Ability {
+    /// The version that stands for it.
+    #[must_use]
+    pub const fn version(self) -> &'static str {
+        match self {
+            Self::Images => "1",
+            Self::Network => "network",
+            Self::Buildah => "buildah",
+            Self::Apt => "apt",
+        }
+    }
+
+    /// What a node needs for it, to complete "a node needs …".
+    #[must_use]
+    pub const fn needs(self) -> &'static str {
+        match self {
+            Self::Images => "a newer `pm`",
+            Self::Network => "iproute2 and nftables, or passt if the agent is not root",
+            Self::Buildah => "buildah (`apt-get install buildah`) and an agent that runs as root",
+            Self::Apt => "apt-get and an agent that runs as root",
+        }
+    }
+}
+
+/// The image of an instance type, and what the manifest changes in its configuration.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ImageSpec {
+    /// Where the image comes from.
+    pub source: ImageSource,
+    /// A launch command that replaces the entrypoint; empty for none.
+    pub entrypoint: Option<String>,
+    /// A launch command that replaces the command.
+    pub command: Option<String>,
+    /// `USER[:GROUP]`, as names or numbers.
+    pub user: Option<String>,
+    /// The working directory.
+    pub directory: Option<String>,
+    /// The persistent directories.
+    pub volumes: Vec<Volume>,
+    /// The volumes of the image that do not persist.
+    pub ephemeral: Vec<String>,
+    /// Files and directories of the source, by their paths in the image.
+    pub files: BTreeMap<String, String>,
+    /// The health check that replaces the image's; none is made if it has no arguments.
+    pub health: Option<HealthCommand>,
+    /// True if process 1 is the platform's, as with Docker's `--init`.
+    pub has_init: bool,
+    /// True if `${NAME}` in the type's variables refers to settings.
+    pub interpolates: bool,
+    /// True if a newer image with the same tag is deployed automatically.
+    pub is_updated: bool,
+}
+
+/// The origin of an image.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ImageSource {
+    /// A registry.
+    Registry {
+        /// The name as the manifest has it.
+        reference: String,
+        /// The digest that the name had when the version was deployed.
+        digest: Option<String>,
+    },
+    /// A Dockerfile in the source.
+    Dockerfile {
+        /// The directory with the files to build.
+        context: String,
+        /// The Dockerfile, relative to the source.
+        file: String,
+        /// The stage to build.
+        target: Option<String>,
+        /// The build arguments.
+        arguments: BTreeMap<String, String>,
+    },
+}
+
+impl ImageSource {
+    /// The name of its directory in a package. Stored packages depend on how it is computed.
+    #[must_use]
+    pub fn key(&self) -> String {
+        let text = match self {
+            Self::Registry { reference, .. } => serde_json::json!([reference]),
+            Self::Dockerfile {
+                context,
+                file,
+                target,
+                arguments,
+            } => serde_json::json!([context, file, target, arguments]),
+        };
+        Digest::of(text.to_string().as_bytes())
+            .as_str()
+            .chars()
+            .take(16)
+            .collect()
+    }
+
+    /// True for a Dockerfile.
+    #[must_use]
+    pub const fn is_built(&self) -> bool {
+        matches!(self, Self::Dockerfile { .. })
+    }
+}
+
+/// `nginx:1 (sha256:1a2b3c4d5e6f)`, or the path of the Dockerfile.
+impl fmt::Display for ImageSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Registry {
+                reference,
+                digest: Some(digest),
+            } if !reference.contains('@') => {
+                write!(f, "{reference} ({digest:.19})")
+            }
+            Self::Registry {
+                reference: name, ..
+            }
+            | Self::Dockerfile { file: name, .. } => f.write_str(name),
+        }
+    }
+}
+
+impl RuntimeSpec {
+    /// Its image, if it runs one.
+    #[must_use]
+    pub fn image(&self) -> Option<&ImageSpec> {
+        match &self.program {
+            Program::Image(image) => Some(image),
+            Program::Environment
+            | Program::Command { .. }
+            | Program::Static { .. }
+            | Program::Unsupported => None,
+        }
+    }
+}
+
+impl InstanceTypeSpec {
+    /// True if its instances get their own network, on nodes that support that.
+    #[must_use]
+    pub fn wants_network(&self) -> bool {
+        self.runtime.image().is_some() || self.sandbox.port.is_some()
+    }
+
+    /// Records the digest of its tag, and takes the volumes and the port from the image's configuration.
+    pub fn pin(&mut self, resolved: &str, config: &ImageConfig) {
+        let Program::Image(image) = &mut self.runtime.program else {
+            return;
+        };
+        if let ImageSource::Registry { digest, .. } = &mut image.source {
+            *digest = Some(resolved.to_owned());
+        }
+        let unlisted = image.unlisted_volumes(config);
+        let volumes = unlisted
+            .iter()
+            .filter_map(|path| Volume::parse(path, &self.name));
+        image.volumes.extend(volumes);
+        let exposed = self.sandbox.port.or_else(|| config.port());
+        self.standalone |= self.sandbox.is_private && exposed.is_none();
+        self.sandbox.port = exposed.filter(|_| !self.standalone);
+    }
+}
+
+impl VersionSpec {
+    /// The images of its types.
+    pub fn images(&self) -> impl Iterator<Item = &ImageSpec> {
+        self.instance_types
+            .iter()
+            .filter_map(|one| one.runtime.image())
+    }
+
+    /// The images that its build pulls or builds, each once.
+    #[must_use]
+    pub fn image_sources(&self) -> BTreeSet<&ImageSource> {
+        self.images().map(|image| &image.source).collect()
+    }
+
+    /// The abilities that a node needs to build it.
+    pub fn build_abilities(&self) -> impl Iterator<Item = Ability> {
+        let has_apt = self
+            .prepare
+            .as_ref()
+            .is_some_and(|prepare| !prepare.apt.is_empty());
+        [
+            (self.images().next().is_some(), Ability::Images),
+            (
+                self.images().any(|image| image.source.is_built()),
+                Ability::Buildah,
+            ),
+            (has_apt, Ability::Apt),
+        ]
+        .into_iter()
+        .filter_map(|(is_needed, ability)| is_needed.then_some(ability))
+    }
+}

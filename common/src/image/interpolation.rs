@@ -1,0 +1,133 @@
+//! Replaces `${NAME}` and its variants, as compose files do.
+
+/// The most text to produce: the kernel's limit for one variable.
+const RESULT_MAX_BYTES: usize = 128 << 10;
+
+/// The deepest nesting of defaults; real files have three levels.
+const DEPTH_MAX: usize = 16;
+
+/// The result of [`interpolate`].
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Interpolated {
+    /// The text, in which variables without a value are empty.
+    pub text: String,
+    /// The variables whose values it contains.
+    pub used: Vec<String>,
+    /// The variables with neither a value nor a default.
+    pub missing: Vec<String>,
+    /// Those of them that are required, as in `${NAME:?reason}`.
+    pub required: Vec<String>,
+}
+
+/// Replaces `$NAME`, `${NAME}`, `${NAME:-default}`, `${NAME:+other}`, `${NAME:?reason}` and `$$`. Without the colon,
+/// an empty value counts as set.
+#[must_use]
+pub fn interpolate(template: &str, value_of: &dyn Fn(&str) -> Option<String>) -> Interpolated {
+    let mut result = Interpolated::default();
+    result.add(template, value_of, 0);
+    result
+}
+
+impl Interpolated {
+    fn add(&mut self, template: &str, value_of: &dyn Fn(&str) -> Option<String>, depth: usize) {
+        let mut rest = template;
+        while let Some((before, after)) = rest.split_once('$') {
+            self.text.push_str(before);
+            let (name, modifier, next) = reference(after);
+            if name.is_empty() || depth > DEPTH_MAX || self.text.len() > RESULT_MAX_BYTES {
+                self.text.push('$');
+                rest = after.strip_prefix('$').unwrap_or(after);
+                continue;
+            }
+            rest = next;
+            let value =
+                value_of(name).filter(|value| !(value.is_empty() && modifier.starts_with(':')));
+            match (value, modifier.trim_start_matches(':').split_at_checked(1)) {
+                (Some(_), Some(("+", other))) => {
+                    self.used.push(name.to_owned());
+                    self.add(other, value_of, depth.saturating_add(1));
+                }
+                (Some(value), _) => {
+                    self.used.push(name.to_owned());
+                    self.text.push_str(&value);
+                }
+                (None, Some(("-", default))) => {
+                    self.add(default, value_of, depth.saturating_add(1));
+                }
+                (None, Some(("+", _))) => {}
+                (None, Some(("?", _))) => self.required.push(name.to_owned()),
+                (None, _) => self.missing.push(name.to_owned()),
+            }
+        }
+        self.text.push_str(rest);
+    }
+}
+
+/// Splits the text after a `$` into a name, its modifier, and the rest. The name is empty if there is no reference.
+fn reference(text: &str) -> (&str, &str, &str) {
+    let Some(inner) = text.strip_prefix('{') else {
+        let (name, rest) = split_name(text);
+        return (name, "", rest);
+    };
+    let (name, rest) = split_name(inner);
+    let mut open = 1_usize;
+    let end = rest.find(|one| {
+        open = match one {
+            '{' => open.saturating_add(1),
+            '}' => open.saturating_sub(1),
+            _ => open,
+        };
+        open == 0
+    });
+    // A brace that is never closed takes the rest, so that many of them cost no more than one.
+    let (modifier, rest) = end
+        .and_then(|end| rest.split_at_checked(end))
+        .unwrap_or((rest, ""));
+    (name, modifier, rest.strip_prefix('}').unwrap_or(rest))
+}
+
+fn split_name(text: &str) -> (&str, &str) {
+    if text.starts_with(|first: char| first.is_ascii_digit()) {
+        return ("", text);
+    }
+    let end = text.find(|one: char| !one.is_ascii_alphanumeric() && one != '_');
+    end.and_then(|end| text.split_at_checked(end))
+        .unwrap_or((text, ""))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(template: &str) -> Interpolated {
+        interpolate(template, &|name| match name {
+            "SET" => Some("$value".to_owned()),
+            "EMPTY" => Some(String::new()),
+            _ => None,
+        })
+    }
+
+    #[test]
+    fn every_form_of_compose_is_replaced() {
+        for (template, expected) in [
+            ("$SET/${SET}s", "$value/$values"),
+            ("${EMPTY:-a}${EMPTY-b}${UNSET-c}", "ac"),
+            ("${UNSET:-${OTHER:-x}}y", "xy"),
+            ("${SET:+on}${UNSET:+on}", "on"),
+            ("$$SET $2y$ é$", "$SET $2y$ é$"),
+        ] {
+            assert_eq!(of(template).text, expected, "{template}");
+        }
+    }
+
+    #[test]
+    fn variables_without_a_value_are_reported() {
+        let result = of("$A ${B:?set it} ${C:-} $SET");
+
+        assert_eq!(
+            (result.missing, result.required),
+            (vec!["A".to_owned()], vec!["B".to_owned()])
+        );
+        assert_eq!(result.used, ["SET"]);
+    }
+}

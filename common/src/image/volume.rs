@@ -1,0 +1,138 @@
+//! Volumes: the persistent directories of images.
+//!
+//! Each is a subdirectory of one ordinary directory service, [`VOLUMES`]. So placement, backups, restores and moves
+//! need not know about them.
+
+use std::path::Path;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{ImageConfig, ImageSpec};
+use crate::application::VersionSpec;
+use crate::id::InstanceTypeName;
+
+/// The name of the directory service with the volumes of an application.
+pub const VOLUMES: &str = "image-volumes";
+
+/// The most volumes of one type. Each is a mount; real images have fewer than ten.
+pub const VOLUMES_MAX: usize = 64;
+
+/// The longest path in an image. With the name of a type, it must fit into the name of a directory.
+const PATH_MAX_BYTES: usize = 180;
+
+/// Directories that images declare as volumes only for speed. Keeping them would tie the application to one machine.
+const DISPOSABLE: [&str; 6] = [
+    "/tmp",
+    "/run",
+    "/var/tmp",
+    "/var/run",
+    "/var/log",
+    "/var/cache",
+];
+
+/// A persistent directory of an image.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Volume {
+    /// The name of its directory in the service. Types that use the same name share their files.
+    pub name: String,
+    /// Its path in the image.
+    pub path: String,
+}
+
+/// Normalizes a path in an image; none for the root, and for a path that is relative, too long or has `..`.
+#[must_use]
+pub fn absolute_path(text: &str) -> Option<String> {
+    let names = text
+        .strip_prefix('/')?
+        .split('/')
+        .filter(|name| !["", "."].contains(name));
+    let names: Vec<&str> = names.collect();
+    let is_plain =
+        text.len() <= PATH_MAX_BYTES && !text.contains(char::is_control) && !names.contains(&"..");
+    (is_plain && !names.is_empty()).then(|| format!("/{}", names.join("/")))
+}
+
+/// True for a volume of an image that does not persist unless the manifest lists it.
+#[must_use]
+pub fn is_disposable(path: &str) -> bool {
+    DISPOSABLE
+        .iter()
+        .any(|directory| Path::new(path).starts_with(directory))
+}
+
+impl Volume {
+    /// Reads `NAME:/path`, or `/path` for a volume that only this type has.
+    #[must_use]
+    pub fn parse(text: &str, owner: &InstanceTypeName) -> Option<Self> {
+        let Some((name, path)) = text.split_once(':').filter(|_| !text.starts_with('/')) else {
+            let path = absolute_path(text)?;
+            let name = format!("{owner}{}", path.replace('+', "%2B").replace('/', "+"));
+            return Some(Self { name, path });
+        };
+        let is_name = name.len() <= PATH_MAX_BYTES
+            && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+            && name
+                .chars()
+                .all(|one| one.is_ascii_alphanumeric() || "-_.+".contains(one));
+        let path = absolute_path(path).filter(|_| is_name)?;
+        Some(Self {
+            name: name.to_owned(),
+            path,
+        })
+    }
+}
+
+impl ImageSpec {
+    /// The volumes of the image that would lose their data, because the manifest does not mention them.
+    #[must_use]
+    pub fn unlisted_volumes(&self, config: &ImageConfig) -> Vec<String> {
+        let listed = self.volumes.iter().map(|volume| &volume.path);
+        let known: Vec<&String> = listed
+            .chain(&self.ephemeral)
+            .chain(self.files.keys())
+            .collect();
+        let paths = config
+            .volumes()
+            .filter_map(|path| absolute_path(&format!("/{path}")));
+        paths
+            .filter(|path| {
+                !is_disposable(path)
+                    && !known.iter().any(|known| Path::new(path).starts_with(known))
+            })
+            .collect()
+    }
+}
+
+impl VersionSpec {
+    /// Adds the service that stores the volumes, if there are any. Returns false if another service has its name.
+    #[must_use]
+    pub fn store_volumes(&mut self) -> bool {
+        self.images().all(|image| image.volumes.is_empty()) || self.add_directory(VOLUMES)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_volume_never_leaves_its_service() {
+        let web = InstanceTypeName::parse("web").unwrap();
+        let name = |text| Volume::parse(text, &web).map(|volume| volume.name);
+
+        assert_eq!(name("/var/lib//data/").as_deref(), Some("web+var+lib+data"));
+        assert_eq!(name("uploads:/srv").as_deref(), Some("uploads"));
+        for text in [
+            "..:/data",
+            "a/b:/data",
+            "/",
+            "/a/../b",
+            "data",
+            "x:data",
+            ":/data",
+        ] {
+            assert_eq!(name(text), None, "{text}");
+        }
+    }
+}

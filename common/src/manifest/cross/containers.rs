@@ -1,0 +1,99 @@
+//! Checks the keys of images and networks against each other.
+
+use super::super::excerpt::excerpt;
+use super::super::fault::Faults;
+use super::super::path::Path;
+use super::super::runtime::IMAGE;
+use super::super::tree::{Node, Scalar};
+use super::is_standalone;
+
+/// Checks the whole document.
+pub(super) fn check(root: &Node, faults: &mut Faults) {
+    let instances = root.get("instances").map(Node::items).unwrap_or_default();
+    let names: Vec<&str> = instances
+        .iter()
+        .filter_map(|one| one.get("name")?.text())
+        .collect();
+    let check_name = |node: &Node, path: &Path, faults: &mut Faults| {
+        if let Some(name) = node.text().filter(|name| !names.contains(name)) {
+            let message = format!("there is no instance type {}", excerpt(name));
+            faults.push(node.place, path, message);
+        }
+    };
+    for (index, instance) in instances.iter().enumerate() {
+        let path = Path::root().key("instances").index(index);
+        for other in instance.get("after").map(Node::items).unwrap_or_default() {
+            check_name(other, &path.key("after"), faults);
+        }
+        check_type(instance, &path, faults);
+    }
+    let Some(application) = root.get("application") else {
+        return;
+    };
+    let path = Path::root().key("application");
+    if let Some(name) = application
+        .get("release")
+        .and_then(|release| release.get("instance"))
+    {
+        check_name(name, &path.key("release").key("instance"), faults);
+    }
+    let has_only_images = !instances.is_empty() && instances.iter().all(|one| is_image(one));
+    for (key, instead) in [
+        ("keep", "list them under `volumes`"),
+        ("apt", "install them in a Dockerfile"),
+    ] {
+        if let Some(entry) = application.entry(key).filter(|_| has_only_images) {
+            faults.push(
+                entry.place,
+                &path.key(key),
+                format!("this does not apply to images: {instead}"),
+            );
+        }
+    }
+}
+
+fn is_image(instance: &Node) -> bool {
+    instance
+        .get("runtime")
+        .and_then(|runtime| runtime.get("plugin")?.text())
+        == Some(IMAGE)
+}
+
+fn check_type(instance: &Node, path: &Path, faults: &mut Faults) {
+    let mut refuse = |key, is_wrong: bool, message: &str| {
+        if let Some(entry) = instance.entry(key).filter(|_| is_wrong) {
+            faults.push(entry.place, &path.key(key), message);
+        }
+    };
+    let is_private = instance
+        .get("public")
+        .and_then(Node::scalar)
+        .and_then(Scalar::boolean)
+        == Some(false);
+    let has_network = is_image(instance) || instance.get("port").is_some();
+    let parameters = instance
+        .get("runtime")
+        .and_then(|runtime| runtime.get("parameters"));
+    let has_two =
+        parameters.is_some_and(|one| one.get("image").is_some() && one.get("build").is_some());
+    refuse(
+        "port",
+        is_standalone(instance),
+        "a standalone type has no port: use `public: false` instead of `standalone`",
+    );
+    refuse(
+        "hostnames",
+        is_private,
+        "a type with `public: false` has no hostnames",
+    );
+    refuse(
+        "after",
+        !has_network,
+        "only images and types with a `port` can wait for others",
+    );
+    refuse(
+        "runtime",
+        is_image(instance) && has_two,
+        "it has both an `image` and a `build`: remove one",
+    );
+}

@@ -1,0 +1,244 @@
+//! The parameters of the image runtime, and the other keys that came with containers.
+
+use super::super::limits::INSTANCE_TYPES_MAX;
+use super::super::rule::{self, Rule, because};
+use super::super::runtime::{LAUNCH_COMMAND, STANDALONE_WAIT};
+use super::super::shape::{Key, List, Shape, Table};
+use crate::id::InstanceTypeName;
+use crate::image::{VOLUMES_MAX, Volume, absolute_path, is_reference};
+
+/// The most Debian packages; a browser with all its libraries and fonts needs about eighty.
+const APT_MAX: usize = 256;
+
+/// The most other names of a type.
+const ALIASES_MAX: usize = 16;
+
+pub(in super::super) static PARAMETERS: Table = Table {
+    keys: &[
+        Key::required(
+            "image",
+            "The image to pull, such as ghcr.io/acme/shop:v2.",
+            Shape::Text(&REFERENCE),
+        )
+        .unless("build"),
+        Key::optional(
+            "build",
+            "The Dockerfile to build instead.",
+            Shape::Map(&BUILD),
+        ),
+        Key::optional(
+            LAUNCH_COMMAND,
+            "Replaces the image's command, which follows its entrypoint.",
+            Shape::Text(&rule::LAUNCH_COMMAND),
+        ),
+        Key::optional(
+            "entrypoint",
+            "Replaces the image's entrypoint and its command; \"\" for none.",
+            Shape::Text(&COMMAND_OR_NONE),
+        ),
+        Key::optional(
+            "user",
+            "Replaces the image's user: USER or USER:GROUP.",
+            Shape::Text(&USER),
+        ),
+        Key::optional(
+            "directory",
+            "Replaces the image's working directory.",
+            Shape::Text(&DIRECTORY),
+        ),
+        Key::optional(
+            "volumes",
+            "Directories that persist, in addition to the image's: /path, or NAME:/path to share one.",
+            Shape::List(&VOLUMES),
+        ),
+        Key::optional(
+            "ephemeral",
+            "Volumes of the image that need not persist.",
+            Shape::List(&PATHS),
+        ),
+        Key::optional(
+            "files",
+            "Files and directories of the source to copy into the image: PATH:/path.",
+            Shape::List(&FILES),
+        ),
+        Key::optional(
+            "healthcheck",
+            "Replaces the image's health check.",
+            Shape::Map(&HEALTHCHECK),
+        ),
+        Key::optional(
+            "init",
+            "True to run the program as a child of the platform's process 1.",
+            Shape::Boolean,
+        ),
+        Key::optional(
+            "interpolate",
+            "True if ${NAME} and ${NAME:-default} in `env` refer to settings.",
+            Shape::Boolean,
+        ),
+        Key::optional(
+            "auto_update",
+            "True to deploy a newer image with the same tag automatically.",
+            Shape::Boolean,
+        ),
+        Key::optional(
+            "start_timeout",
+            "How long the image may take until it is ready; 3 minutes by default.",
+            Shape::Text(&rule::UP_TO_AN_HOUR),
+        ),
+        STANDALONE_WAIT,
+    ],
+};
+
+static BUILD: Table = Table {
+    keys: &[
+        Key::optional(
+            "context",
+            "The directory to build; the source by default.",
+            Shape::Text(&rule::DOCUMENT_ROOT),
+        ),
+        Key::optional(
+            "dockerfile",
+            "The file, relative to that directory; Dockerfile by default.",
+            Shape::Text(&rule::DOCUMENT_ROOT),
+        ),
+        Key::optional(
+            "target",
+            "The stage to build; the last by default.",
+            Shape::Text(&rule::SERVICE_NAME),
+        ),
+        Key::optional(
+            "args",
+            "The build arguments. Settings with the same names override them.",
+            Shape::Variables,
+        ),
+    ],
+};
+
+static HEALTHCHECK: Table = Table {
+    keys: &[
+        Key::required(
+            "command",
+            "The command that succeeds in a healthy instance; \"\" for none.",
+            Shape::Text(&COMMAND_OR_NONE),
+        ),
+        Key::optional(
+            "interval",
+            "The time between two checks; 30s by default.",
+            Shape::Text(&rule::UP_TO_A_DAY),
+        ),
+        Key::optional(
+            "timeout",
+            "How long a check may take; 30s by default.",
+            Shape::Text(&rule::UP_TO_A_DAY),
+        ),
+        Key::optional(
+            "retries",
+            "How many checks must fail in a row; 3 by default.",
+            Shape::Whole {
+                least: 1,
+                most: 1000,
+            },
+        ),
+    ],
+};
+
+static VOLUMES: List = List {
+    of: Shape::Text(&VOLUME),
+    least: 0,
+    most: VOLUMES_MAX,
+};
+static PATHS: List = List {
+    of: Shape::Text(&PATH),
+    least: 0,
+    most: VOLUMES_MAX,
+};
+static FILES: List = List {
+    of: Shape::Text(&FILE),
+    least: 0,
+    most: VOLUMES_MAX,
+};
+pub(super) static APT: List = List {
+    of: Shape::Text(&PACKAGE),
+    least: 0,
+    most: APT_MAX,
+};
+pub(super) static ALIASES: List = List {
+    of: Shape::Text(&rule::SERVICE_NAME),
+    least: 0,
+    most: ALIASES_MAX,
+};
+pub(super) static AFTER: List = List {
+    of: Shape::Text(&rule::INSTANCE_TYPE_NAME),
+    least: 0,
+    most: INSTANCE_TYPES_MAX,
+};
+
+static REFERENCE: Rule = Rule {
+    expected: "the name of an image, such as nginx:1 or ghcr.io/acme/shop:v2",
+    check: |text| because(is_reference(text)),
+    pattern: None,
+};
+
+static COMMAND_OR_NONE: Rule = Rule {
+    expected: "a command that runs without a shell, or \"\"",
+    check: |text| {
+        if text.is_empty() {
+            Ok(())
+        } else {
+            (rule::CRON_COMMAND.check)(text)
+        }
+    },
+    pattern: None,
+};
+
+static USER: Rule = Rule {
+    expected: "a user of the image, or USER:GROUP, as names or numbers",
+    check: |text| {
+        because(
+            text.splitn(2, ':')
+                .all(|name| (rule::SERVICE_NAME.check)(name).is_ok()),
+        )
+    },
+    pattern: None,
+};
+
+static DIRECTORY: Rule = Rule {
+    expected: "an absolute path, such as /app",
+    check: |text| because(text == "/" || absolute_path(text).is_some()),
+    pattern: Some("^/"),
+};
+
+static PATH: Rule = Rule {
+    expected: "an absolute path, such as /data",
+    check: |text| because(absolute_path(text).is_some()),
+    pattern: Some("^/"),
+};
+
+static VOLUME: Rule = Rule {
+    expected: "an absolute path such as /data, or a name and a path such as uploads:/srv/uploads",
+    check: |text| {
+        because(InstanceTypeName::parse("web").is_ok_and(|any| Volume::parse(text, &any).is_some()))
+    },
+    pattern: None,
+};
+
+static FILE: Rule = Rule {
+    expected: "a path in the source and one in the image, such as nginx.conf:/etc/nginx/nginx.conf",
+    check: |text| {
+        let (source, target) = text.split_once(':').unwrap_or_default();
+        (rule::DOCUMENT_ROOT.check)(source)?;
+        (PATH.check)(target)
+    },
+    pattern: None,
+};
+
+static PACKAGE: Rule = Rule {
+    expected: "the name of a Debian package, such as libvips42",
+    check: |text| {
+        because(crate::application::is_debian_package(
+            text.strip_suffix('?').unwrap_or(text),
+        ))
+    },
+    pattern: Some(r"^[a-z0-9][-+.a-z0-9]+\??$"),
+};

@@ -1,0 +1,93 @@
+//! Reads the parameters of the image runtime, and the keys of a type's network.
+
+use super::super::runtime::LAUNCH_COMMAND;
+use super::super::tree::Node;
+use super::{Read, UnreadableValue, boolean, items, name, need, span, text, whole};
+use crate::application::SandboxSpec;
+use crate::id::InstanceTypeName;
+use crate::image::{HealthCommand, ImageSource, ImageSpec, Volume, absolute_path};
+use crate::launch;
+
+/// Reads the image of a type.
+pub(super) fn image(parameters: &Node, owner: &InstanceTypeName) -> Read<ImageSpec> {
+    let optional = |key| parameters.get(key).map(text).transpose();
+    let file = |text: &str| {
+        let (source, target) = text.split_once(':')?;
+        Some((absolute_path(target)?, source.to_owned()))
+    };
+    Ok(ImageSpec {
+        source: match parameters.get("build") {
+            Some(build) => dockerfile(build)?,
+            None => ImageSource::Registry {
+                reference: text(need(parameters, "image")?)?,
+                digest: None,
+            },
+        },
+        entrypoint: optional("entrypoint")?,
+        command: optional(LAUNCH_COMMAND)?,
+        user: optional("user")?,
+        directory: optional("directory")?,
+        volumes: each(parameters, "volumes", |text| Volume::parse(text, owner))?,
+        ephemeral: each(parameters, "ephemeral", absolute_path)?,
+        files: each(parameters, "files", file)?.into_iter().collect(),
+        health: parameters.get("healthcheck").map(health).transpose()?,
+        has_init: boolean(parameters, "init")?,
+        interpolates: boolean(parameters, "interpolate")?,
+        is_updated: boolean(parameters, "auto_update")?,
+    })
+}
+
+fn dockerfile(build: &Node) -> Read<ImageSource> {
+    let or = |key, default: &'static str| build.get(key).and_then(Node::text).unwrap_or(default);
+    let context = or("context", ".").trim_end_matches('/');
+    let file = format!("{context}/{}", or("dockerfile", "Dockerfile"));
+    let arguments = build
+        .get("args")
+        .map(Node::entries)
+        .unwrap_or_default()
+        .iter();
+    Ok(ImageSource::Dockerfile {
+        context: context.to_owned(),
+        file: file.trim_start_matches("./").to_owned(),
+        target: build.get("target").map(text).transpose()?,
+        arguments: arguments
+            .map(|entry| Ok((entry.key.clone(), text(&entry.value)?)))
+            .collect::<Read<_>>()?,
+    })
+}
+
+fn health(node: &Node) -> Read<HealthCommand> {
+    let usual = HealthCommand::default();
+    Ok(HealthCommand {
+        // Of the checked commands, only the empty one has no words.
+        arguments: launch::arguments(&text(need(node, "command")?)?, None).unwrap_or_default(),
+        interval: span(node, "interval", usual.interval)?,
+        timeout: span(node, "timeout", usual.timeout)?,
+        retries: whole(node, "retries", usual.retries)?,
+    })
+}
+
+/// Reads `port`, `public`, `aliases` and `after`.
+pub(super) fn sandbox(instance: &Node) -> Read<SandboxSpec> {
+    Ok(SandboxSpec {
+        port: u16::try_from(whole(instance, "port", 0)?)
+            .ok()
+            .filter(|port| *port != 0),
+        is_private: instance.get("public").is_some() && !boolean(instance, "public")?,
+        aliases: items(instance, "aliases").map(text).collect::<Read<_>>()?,
+        after: items(instance, "after")
+            .map(|node| name(node, InstanceTypeName::parse))
+            .collect::<Read<_>>()?,
+        has_apt: false,
+    })
+}
+
+fn each<T>(node: &Node, key: &str, parse: impl Fn(&str) -> Option<T>) -> Read<Vec<T>> {
+    let read = |item: &Node| {
+        item.text().and_then(&parse).ok_or(UnreadableValue {
+            place: item.place,
+            expected: "a path",
+        })
+    };
+    items(node, key).map(read).collect()
+}

@@ -1,0 +1,50 @@
+# Builds a Dockerfile into /tmp/image, as root of the sandbox's user namespace: CONTEXT FILE TARGET.
+context=$1 file=$2 target=$3
+[ -f "$file" ] || { echo "paasmaker: the source has no $file" >&2; exit 1; }
+
+# /dev/shm is in memory, so the logins never reach a disk.
+export HOME=/tmp TMPDIR=/tmp XDG_RUNTIME_DIR=/tmp BUILDAH_ISOLATION=chroot
+export REGISTRY_AUTH_FILE=/dev/shm/auth.json CONTAINERS_REGISTRIES_CONF=/dev/shm/registries.conf
+printf %s "$PM_LOGINS" > "$REGISTRY_AUTH_FILE"
+printf %s "$PM_REGISTRIES" > "$CONTAINERS_REGISTRIES_CONF"
+
+# buildah writes to /var, and changes flags of /dev that are locked in the sandbox's own mount.
+mount -t tmpfs tmpfs /var
+mkdir /var/tmp /var/dev
+mount --rbind /tmp /var/tmp
+mount -t tmpfs -o mode=755 tmpfs /var/dev
+for entry in /dev/*; do
+    if [ -L "$entry" ]; then cp -P "$entry" /var/dev; continue; fi
+    if [ -d "$entry" ]; then mkdir "/var$entry"; else touch "/var$entry"; fi
+    mount --rbind "$entry" "/var$entry"
+done
+mount --rbind /var/dev /dev
+
+# Some file systems and kernels do not support overlays in a user namespace. Without them, each step is a full copy.
+driver=vfs
+mkdir -p /cache/buildah/probe/{lower,upper,work,root}
+if (cd /cache/buildah/probe && mount -t overlay -o userxattr,lowerdir=lower,upperdir=upper,workdir=work overlay root && umount root) 2>/dev/null; then
+    driver=overlay
+fi
+buildah() { command buildah --root "/cache/buildah/$driver" --runroot /tmp/buildah --storage-driver "$driver" "$@"; }
+
+# The Dockerfile gets the variables that it names. Secrets are never build arguments, which the image would record.
+options=()
+for variable in "${!PM_VALUE_@}" "${!PM_SECRET_@}"; do
+    name=${variable#PM_*_}
+    if grep -aqE "(id=|/run/secrets/)$name\b" -- "$file"; then
+        (umask 077 && printf %s "${!variable}" > "/dev/shm/secret-$name")
+        options+=(--secret "id=$name,src=/dev/shm/secret-$name")
+    elif grep -aqiE "^\s*ARG\s+(.*\s)?$name\b" -- "$file"; then
+        case $variable in
+            PM_VALUE_*) options+=(--build-arg "$name=${!variable}") ;;
+            *) echo "paasmaker: $name is a secret, so it is not a build argument: use RUN --mount=type=secret,id=$name" ;;
+        esac
+    fi
+done
+unset PM_LOGINS "${!PM_SECRET_@}"
+
+# Only Docker's format keeps HEALTHCHECK and SHELL.
+buildah build --layers --format docker --network host --iidfile /tmp/image-id ${target:+"--target=$target"} \
+    "${options[@]}" --file "./$file" "./$context"
+buildah push --quiet "$(cat /tmp/image-id)" dir:/tmp/image

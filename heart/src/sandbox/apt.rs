@@ -1,0 +1,116 @@
+//! The mounts for an application's Debian packages: a writable system for `apt-get`, and its result for all others.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use host::own;
+use nix::mount::MsFlags;
+use rustix::fs::OFlags;
+
+use super::build::{attach, bind, within};
+use super::{Files, NODE_SETTINGS, Sandbox, name_of, open_below, read_only};
+
+/// The directory of a package with the files of its Debian packages.
+pub(crate) const APT_LAYER: &str = ".pm-apt";
+
+/// The parts of the node that `apt-get` and the scripts of packages need. Only changes to the first two are kept.
+const SYSTEM: [&str; 6] = [
+    "usr",
+    "etc",
+    "var/lib/dpkg",
+    "var/lib/ucf",
+    "var/lib/php",
+    "var/cache/debconf",
+];
+
+impl Sandbox {
+    /// Mounts the node's system as if the sandbox's users owned it, with a layer for changes above it.
+    pub(super) fn mount_system(&self, site: &Path, changes: &Path, users: &File) -> io::Result<()> {
+        for part in SYSTEM
+            .into_iter()
+            .filter(|part| Path::new("/").join(part).is_dir())
+        {
+            let [lower, upper, work] =
+                ["lower", "upper", "work"].map(|kind| changes.join(kind).join(part));
+            for directory in [&lower, &upper, &work, &site.join(part)] {
+                fs::create_dir_all(directory)?;
+            }
+            own(&upper, self.user)?;
+            read_only::mount_mapped(&Path::new("/").join(part), &lower, users)?;
+            let [lower, upper, work] = [lower.display(), upper.display(), work.display()];
+            // The layer must make sense without its extended attributes, which packages do not keep.
+            let options = format!(
+                "lowerdir={lower},upperdir={upper},workdir={work},index=off,metacopy=off,redirect_dir=off"
+            );
+            attach(
+                None,
+                &site.join(part),
+                Some("overlay"),
+                MsFlags::MS_NODEV,
+                Some(&options),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Puts the files of the package's Debian packages over the node's, if it has any.
+    pub(super) fn mount_apt_layer(&self, site: &Path) -> io::Result<()> {
+        let (Files::Own(package) | Files::Layered { tree: package, .. }) = &self.files;
+        let package = File::open(package)?;
+        let open = || {
+            open_below(
+                &package,
+                Path::new(APT_LAYER),
+                OFlags::PATH | OFlags::DIRECTORY,
+            )
+        };
+        let Ok(all) = open() else {
+            return Ok(());
+        };
+        if matches!(self.files, Files::Own(_)) {
+            // The application must not change the layer after it has been checked.
+            bind(&name_of(&all), &name_of(&all))?;
+            read_only::make(&name_of(&open()?))?;
+        }
+        for (part, inside) in [("usr", "/usr"), ("etc", NODE_SETTINGS)] {
+            // The application may have replaced them with links.
+            let path = Path::new(APT_LAYER).join(part);
+            let Ok(layer) = open_below(&package, &path, OFlags::PATH | OFlags::DIRECTORY) else {
+                continue;
+            };
+            check_public(&name_of(&layer), &Path::new("/").join(part))?;
+            let options = format!("lowerdir={}:/{part}", name_of(&layer).display());
+            attach(
+                None,
+                &within(site, Path::new(inside)),
+                Some("overlay"),
+                MsFlags::MS_RDONLY,
+                Some(&options),
+            )?;
+        }
+        Ok(())
+    }
+}
+
+/// Refuses a layer with a directory that is private on the node. The layer's mode would apply to the node's files in it.
+fn check_public(layer: &Path, on_node: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(layer)? {
+        let entry = entry?;
+        let twin = on_node.join(entry.file_name());
+        match twin.symlink_metadata() {
+            Ok(found) if found.is_dir() && entry.file_type()?.is_dir() => {
+                if found.mode() & 0o005 != 0o005 {
+                    return Err(io::Error::other(format!(
+                        "{} is private on this node",
+                        twin.display()
+                    )));
+                }
+                check_public(&entry.path(), &twin)?;
+            }
+            Ok(_) | Err(_) => {}
+        }
+    }
+    Ok(())
+}

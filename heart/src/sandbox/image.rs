@@ -1,0 +1,136 @@
+//! Builds the sandbox of an image, whose files are the root directory.
+//!
+//! The image controls every path in it, so mount points are opened as from inside, and never by their names.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::{AsFd, AsRawFd as _};
+use std::os::unix::fs::{MetadataExt as _, fchown};
+use std::path::{Path, PathBuf};
+
+use nix::sched::{CloneFlags, unshare};
+use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, openat2, unlinkat};
+use serde::{Deserialize, Serialize};
+
+use super::build::{
+    bind, bring_writable, make_devices, open_or_make, settle, show_processes, within,
+};
+use super::{Sandbox, open_below, read_only, said};
+
+/// The image of a sandbox.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageRoot {
+    /// The hostname. It is the same for every version, because programs name their data after it.
+    pub hostname: String,
+    /// The working directory, which is created if the image lacks it.
+    pub directory: PathBuf,
+    /// The volumes, each after those above it.
+    pub volumes: Vec<VolumeMount>,
+    /// True if the program is process 1.
+    pub is_init: bool,
+    /// For `apt-get`: the directory for its changes to the node's system, which it sees in place of an image.
+    pub system_changes: Option<PathBuf>,
+}
+
+/// A volume of a sandbox.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeMount {
+    /// The directory of the service that stores it.
+    pub store: PathBuf,
+    /// Its name there.
+    pub name: String,
+    /// Its path in the sandbox.
+    pub inside: PathBuf,
+}
+
+impl Sandbox {
+    /// Makes the image the root of the calling process.
+    pub(super) fn build_image(
+        &self,
+        image: &ImageRoot,
+        site: &Path,
+        users: Option<&File>,
+    ) -> io::Result<()> {
+        unshare(CloneFlags::CLONE_NEWUTS)?;
+        nix::unistd::sethostname(&image.hostname).map_err(said("its hostname"))?;
+        self.bring_package(site)?;
+        let root = File::open(site)?;
+        for name in ["proc", "sys", "dev"] {
+            // Nothing runs in these files yet, so they are still directories when they are used by name.
+            open_or_make(&root, Path::new(name))?;
+            open_below(&root, Path::new(name), OFlags::PATH | OFlags::DIRECTORY)
+                .map_err(said(name))?;
+        }
+        if let Some((changes, users)) = image.system_changes.as_ref().zip(users) {
+            self.mount_system(site, changes, users)
+                .map_err(said("the writable system"))?;
+            self.hide(site)?;
+        }
+        for volume in &image.volumes {
+            self.mount_volume(volume, &root)
+                .map_err(said(&format!("the volume {}", volume.inside.display())))?;
+        }
+        for one in &self.mounts {
+            remove_link(&root, &one.inside);
+            bring_writable(one, site).map_err(said(&one.inside.to_string_lossy()))?;
+        }
+        self.make_directory(&root, &image.directory)
+            .map_err(said("its working directory"))?;
+        // These come last, so that no link of the image leads the steps above into them.
+        self.show_kernel(site)?;
+        read_only::make(&site.join("sys")).map_err(said("/sys"))?;
+        make_devices(&site.join("dev"))?;
+        show_processes(site)?;
+        settle(site).map_err(said("the root directory"))
+    }
+
+    fn mount_volume(&self, volume: &VolumeMount, root: &File) -> io::Result<()> {
+        let store = File::open(&volume.store)?;
+        let source = open_below(
+            &store,
+            Path::new(&volume.name),
+            OFlags::PATH | OFlags::DIRECTORY,
+        )?;
+        let target = self.make_directory(root, &volume.inside)?;
+        let identity = |file: &File| file.metadata().map(|found| (found.dev(), found.ino()));
+        if identity(&target)? == identity(root)? {
+            // Other instances could then change the paths that are used by name.
+            return Err(io::Error::other("it is a link to the root directory"));
+        }
+        Ok(bind(&name_of(&source), &name_of(&target))?)
+    }
+
+    /// Opens a directory of the image. Missing ones are created for the image's user.
+    fn make_directory(&self, root: &File, inside: &Path) -> io::Result<File> {
+        match (open_inside(root, inside), inside.parent()) {
+            (Err(error), Some(parent)) if error.kind() == io::ErrorKind::NotFound => {
+                self.make_directory(root, parent)?;
+                open_or_make(root, &within(Path::new(""), inside))?;
+                let created = open_inside(root, inside)?;
+                fchown(&created, self.process_user(), self.process_user())?;
+                Ok(created)
+            }
+            (opened, _) => opened,
+        }
+    }
+}
+
+fn open_inside(root: &File, directory: &Path) -> io::Result<File> {
+    let flags = OFlags::DIRECTORY | OFlags::CLOEXEC;
+    Ok(openat2(root, directory, flags, Mode::empty(), ResolveFlags::IN_ROOT)?.into())
+}
+
+/// Removes a link where a file must be mounted, such as `/etc/resolv.conf`. If that fails, so does the mount.
+fn remove_link(root: &File, inside: &Path) {
+    if let Some((parent, name)) = inside.parent().zip(inside.file_name())
+        && let Ok(parent) = open_inside(root, parent)
+        && name_of(&parent).join(name).is_symlink()
+    {
+        unlinkat(parent, name, AtFlags::empty()).ok();
+    }
+}
+
+/// A path that leads to an open file.
+pub(crate) fn name_of(file: &impl AsFd) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_fd().as_raw_fd()).into()
+}

@@ -1,0 +1,228 @@
+//! The client for registries of container images. Pacemakers resolve tags with it, and hearts pull layers.
+
+use std::time::Duration;
+
+use common::assignment::PACKAGE_MAX_BYTES;
+use common::image::{ImageConfig, RegistryAccess};
+use futures_util::StreamExt as _;
+use oci_client::client::{ClientConfig, ClientProtocol};
+use oci_client::errors::{OciDistributionError, OciErrorCode};
+use oci_client::manifest::{OciDescriptor, OciImageManifest};
+use oci_client::secrets::RegistryAuth;
+use oci_client::{Client, Reference};
+use tokio::io::{AsyncWrite, AsyncWriteExt as _};
+
+/// The largest configuration. Its history makes it large, but rarely more than 100 kB.
+pub const CONFIG_MAX_BYTES: u64 = 4 << 20;
+
+/// The most layers: four times as many as Docker supports.
+pub const LAYERS_MAX: usize = 512;
+
+/// How long a registry may take to accept a connection, or to send more.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Why an image is unavailable. The messages do not repeat responses, which may come from any local port.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages say it")]
+pub enum RegistryError {
+    #[error("this is not the name of an image, which has only lower-case letters before its tag")]
+    Name,
+    #[error("{0} has no such image or tag, or not for this processor")]
+    NotFound(String),
+    #[error(
+        "{0} refused access: check the name, and for a private image, run `pm registry add {0} --username NAME`"
+    )]
+    Denied(String),
+    #[error(
+        "{0} refuses more requests for now: log in with `pm registry add {0} --username NAME`, or use a mirror"
+    )]
+    RateLimited(String),
+    #[error("could not reach {0}: {1}")]
+    Unreachable(String, String),
+    #[error("{0} did not respond with a valid image")]
+    Invalid(String),
+    #[error("it has {} MB compressed in {layers} layers, but the limits are {} MB and {LAYERS_MAX} layers", bytes >> 20, PACKAGE_MAX_BYTES >> 20)]
+    TooLarge { bytes: u64, layers: usize },
+    #[error("could not write a layer")]
+    Write(#[source] std::io::Error),
+}
+
+/// An image in a registry.
+pub struct RemoteImage {
+    client: Client,
+    reference: Reference,
+    login: RegistryAuth,
+}
+
+/// Leaves out the login.
+impl std::fmt::Debug for RemoteImage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("RemoteImage").field(&self.reference).finish()
+    }
+}
+
+impl RemoteImage {
+    /// The image with a name, for which one of `registries` may have a login or a mirror.
+    ///
+    /// # Errors
+    /// If the name is invalid.
+    pub fn new(name: &str, registries: &[RegistryAccess]) -> Result<Self, RegistryError> {
+        let mut reference: Reference = name.parse().map_err(|_| RegistryError::Name)?;
+        let registry = reference.registry().to_ascii_lowercase();
+        let known = registries
+            .iter()
+            .find(|one| one.registry == registry)
+            .cloned();
+        let access = known.unwrap_or(RegistryAccess {
+            registry,
+            mirror: None,
+            login: None,
+        });
+        if let Some(mirror) = &access.mirror {
+            reference.set_mirror_registry(mirror.clone());
+        }
+        let client = Client::new(ClientConfig {
+            protocol: if access.is_local() {
+                ClientProtocol::Http
+            } else {
+                ClientProtocol::Https
+            },
+            connect_timeout: Some(PATIENCE),
+            read_timeout: Some(PATIENCE),
+            ..ClientConfig::default()
+        });
+        let login = access
+            .login
+            .map_or(RegistryAuth::Anonymous, |(name, password)| {
+                RegistryAuth::Basic(name, password.reveal().to_owned())
+            });
+        Ok(Self {
+            client,
+            reference,
+            login,
+        })
+    }
+
+    /// The name of an image without its registry and its tag, as webhooks have it.
+    #[must_use]
+    pub fn repository(name: &str) -> Option<String> {
+        Some(name.parse::<Reference>().ok()?.repository().to_owned())
+    }
+
+    /// The digest that its tag has now. Docker Hub does not count this as a pull.
+    ///
+    /// # Errors
+    /// If the registry does not have it, or does not respond.
+    pub async fn digest(&self) -> Result<String, RegistryError> {
+        let digest = Box::pin(
+            self.client
+                .fetch_manifest_digest(&self.reference, &self.login),
+        )
+        .await;
+        digest.map_err(|error| self.explain(&error))
+    }
+
+    /// The manifest under a digest, for this machine's processor.
+    ///
+    /// # Errors
+    /// If it is unavailable, or the image is too large for a package.
+    pub async fn manifest(&self, digest: &str) -> Result<OciImageManifest, RegistryError> {
+        let mut pinned = self.reference.clone_with_digest(digest.to_owned());
+        if self.reference.namespace().is_some() {
+            pinned.set_mirror_registry(self.reference.resolve_registry().to_owned());
+        }
+        let pulled = Box::pin(self.client.pull_image_manifest(&pinned, &self.login)).await;
+        let (manifest, _) = pulled.map_err(|error| self.explain(&error))?;
+        let bytes = manifest
+            .layers
+            .iter()
+            .map(size)
+            .fold(0, u64::saturating_add);
+        let layers = manifest.layers.len();
+        if bytes > PACKAGE_MAX_BYTES || layers > LAYERS_MAX {
+            return Err(RegistryError::TooLarge { bytes, layers });
+        }
+        if size(&manifest.config) > CONFIG_MAX_BYTES {
+            return Err(self.invalid());
+        }
+        Ok(manifest)
+    }
+
+    /// The configuration under a digest.
+    ///
+    /// # Errors
+    /// The same as [`manifest`](Self::manifest).
+    pub async fn config(&self, digest: &str) -> Result<ImageConfig, RegistryError> {
+        let mut text = Vec::new();
+        self.download(&self.manifest(digest).await?.config, &mut text)
+            .await?;
+        serde_json::from_slice(&text).map_err(|_| self.invalid())
+    }
+
+    /// Downloads a part of a manifest, and checks its size and its digest.
+    ///
+    /// # Errors
+    /// If it is unavailable, or is not what the manifest says.
+    pub async fn download(
+        &self,
+        blob: &OciDescriptor,
+        out: &mut (impl AsyncWrite + Unpin),
+    ) -> Result<(), RegistryError> {
+        // Only the digest is passed on, because a descriptor may name any other URL.
+        let started = Box::pin(
+            self.client
+                .pull_blob_stream(&self.reference, blob.digest.as_str()),
+        )
+        .await;
+        let mut stream = started.map_err(|error| self.explain(&error))?;
+        let mut left = size(blob);
+        while let Some(piece) = stream.next().await {
+            let piece = piece.map_err(|error| self.unreachable(&error))?;
+            left = left
+                .checked_sub(piece.len() as u64)
+                .ok_or_else(|| self.invalid())?;
+            out.write_all(&piece).await.map_err(RegistryError::Write)?;
+        }
+        out.flush().await.map_err(RegistryError::Write)
+    }
+
+    fn invalid(&self) -> RegistryError {
+        RegistryError::Invalid(self.reference.registry().to_owned())
+    }
+
+    fn unreachable(&self, error: &(dyn std::error::Error + 'static)) -> RegistryError {
+        // The outer errors have URLs, which may be signed.
+        let cause = std::iter::successors(Some(error), |error| error.source()).last();
+        let host = self.reference.resolve_registry().to_owned();
+        RegistryError::Unreachable(host, cause.unwrap_or(error).to_string())
+    }
+
+    fn explain(&self, error: &OciDistributionError) -> RegistryError {
+        use OciDistributionError as Cause;
+        let registry = self.reference.registry().to_owned();
+        match error {
+            Cause::AuthenticationFailure(_)
+            | Cause::UnauthorizedError { .. }
+            | Cause::ServerError { code: 403, .. } => RegistryError::Denied(registry),
+            Cause::ServerError { code: 429, .. } => RegistryError::RateLimited(registry),
+            Cause::ImageManifestNotFoundError(_) | Cause::ServerError { code: 404, .. } => {
+                RegistryError::NotFound(registry)
+            }
+            Cause::RegistryError { envelope, .. } => {
+                match envelope.errors.first().map(|first| &first.code) {
+                    Some(OciErrorCode::Denied | OciErrorCode::Unauthorized) => {
+                        RegistryError::Denied(registry)
+                    }
+                    Some(OciErrorCode::Toomanyrequests) => RegistryError::RateLimited(registry),
+                    _ => RegistryError::NotFound(registry),
+                }
+            }
+            Cause::RequestError(error) => self.unreachable(error),
+            _ => self.invalid(),
+        }
+    }
+}
+
+fn size(blob: &OciDescriptor) -> u64 {
+    u64::try_from(blob.size).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,105 @@
+//! The registries of workspaces: logins and mirrors for pulling images.
+
+use common::api::registries::RegistryView;
+use common::id::{WorkspaceId, WorkspaceStub};
+use serde::{Deserialize, Serialize};
+
+use crate::limits::REGISTRIES_PER_WORKSPACE_MAX;
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::settings::{Registry, Sealed};
+use crate::state::State;
+use crate::transition::Transition;
+
+/// Adds, replaces or removes a registry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetRegistry {
+    /// The workspace.
+    pub workspace: WorkspaceStub,
+    /// The host in the names of images.
+    pub host: String,
+    /// None removes it.
+    pub registry: Option<Registry>,
+}
+
+impl LogCommand for SetRegistry {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::third("registries"))
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditNote> {
+        let verb = if self.registry.is_some() {
+            "added"
+        } else {
+            "removed"
+        };
+        let place = state.place_of_workspace(&self.workspace)?;
+        Some(AuditNote::new(
+            place,
+            format!("{verb} the registry {}", self.host),
+        ))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let Some(workspace) = change
+            .state
+            .workspace_by_stub(&self.workspace)
+            .map(|one| one.id)
+        else {
+            let why = format!("there is no workspace `{}`", self.workspace);
+            return Err(reject(RejectionCode::WorkspaceNotFound, why));
+        };
+        let mut own = change
+            .state
+            .registries
+            .get(&workspace)
+            .cloned()
+            .unwrap_or_default();
+        match &self.registry {
+            Some(registry) => drop(own.insert(self.host.clone(), registry.clone())),
+            None if own.remove(&self.host).is_some() => {}
+            None => {
+                let why = format!(
+                    "the workspace has no registry {}: `pm registry list` shows them",
+                    self.host
+                );
+                return Err(reject(RejectionCode::Invalid, why));
+            }
+        }
+        if own.len() > REGISTRIES_PER_WORKSPACE_MAX {
+            let why =
+                format!("a workspace can have at most {REGISTRIES_PER_WORKSPACE_MAX} registries");
+            return Err(reject(RejectionCode::LimitExceeded, why));
+        }
+        change.state.registries.insert(workspace, own);
+        change.state.registries.retain(|_, own| !own.is_empty());
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// The registries of a workspace, each with its sealed access.
+    pub fn registries(
+        &self,
+        workspace: &WorkspaceStub,
+    ) -> impl Iterator<Item = (RegistryView, &Sealed)> {
+        let id = self.workspace_by_stub(workspace).map(|one| one.id);
+        id.into_iter()
+            .flat_map(|id| self.registries_of(id))
+            .map(|(host, registry)| {
+                let view = RegistryView {
+                    registry: host.clone(),
+                    mirror: registry.mirror.clone(),
+                    username: registry.username.clone(),
+                };
+                (view, &registry.access)
+            })
+    }
+
+    pub(crate) fn registries_of(
+        &self,
+        workspace: WorkspaceId,
+    ) -> impl Iterator<Item = (&String, &Registry)> {
+        self.registries.get(&workspace).into_iter().flatten()
+    }
+}

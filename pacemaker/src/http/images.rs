@@ -1,0 +1,94 @@
+//! The images of a deployment: pins them, and says what follows from them.
+
+use common::application::{InstanceTypeSpec, VersionSpec};
+use common::id::WorkspaceStub;
+use common::image::{Ability, NOTICE_KEY, VOLUMES};
+use common::manifest::Notice;
+use http::StatusCode;
+
+use crate::http::Api;
+use crate::http::error::{ApiResult, Failure};
+use crate::images::{ResolveError, references, resolve};
+
+/// Pins the images of a new version: like those of the `pinned` types if there are any, or else to their current
+/// digests.
+pub(super) async fn complete(
+    api: &Api,
+    workspace: &WorkspaceStub,
+    spec: &mut VersionSpec,
+    pinned: Vec<InstanceTypeSpec>,
+) -> ApiResult<Vec<Notice>> {
+    let mut names = references(spec);
+    for known in pinned {
+        names.clear();
+        if let Some(own) = spec
+            .instance_types
+            .iter_mut()
+            .find(|own| own.name == known.name)
+        {
+            (own.runtime, own.sandbox, own.standalone) =
+                (known.runtime, known.sandbox, known.standalone);
+        }
+    }
+    if spec.images().next().is_some() {
+        Box::pin(resolve(&api.one_offs, workspace, names, spec))
+            .await
+            .map_err(|error| refusal(&error))?;
+    }
+    let mut messages = Vec::new();
+    for instance_type in &spec.instance_types {
+        let Some(image) = instance_type.runtime.image() else {
+            continue;
+        };
+        let paths: Vec<&str> = image
+            .volumes
+            .iter()
+            .map(|volume| volume.path.as_str())
+            .collect();
+        let port = instance_type
+            .sandbox
+            .port
+            .map(|port| format!(" on port {port}"))
+            .unwrap_or_default();
+        let keeps = if paths.is_empty() {
+            String::new()
+        } else {
+            format!(", and keeps {}", paths.join(", "))
+        };
+        messages.push(format!(
+            "`{}` runs {}{port}{keeps}",
+            instance_type.name, image.source
+        ));
+    }
+    if spec.images().any(|image| !image.volumes.is_empty()) {
+        messages.push(format!(
+            "volumes are in the service `{VOLUMES}`: {}",
+            common::keep::COST
+        ));
+    }
+    let wants_network = spec
+        .instance_types
+        .iter()
+        .any(InstanceTypeSpec::wants_network);
+    if wants_network && !api.replica.read(|state| state.is_able(Ability::Network)) {
+        messages.push(format!(
+            "instances use the machine's network, so they must listen on the port in PORT, and cannot reach each other by name. For their own network, a node needs {}",
+            Ability::Network.needs()
+        ));
+    }
+    let notice = |message| Notice {
+        line: 1,
+        path: NOTICE_KEY.to_owned(),
+        message,
+    };
+    Ok(messages.into_iter().map(notice).collect())
+}
+
+fn refusal(error: &ResolveError) -> Failure {
+    Failure::new(
+        StatusCode::UNPROCESSABLE_ENTITY,
+        "image_unavailable",
+        "An image cannot be used.",
+        error.to_string(),
+    )
+}
