@@ -43,6 +43,8 @@ mod health;
 #[cfg(test)]
 mod hostile_packages;
 #[cfg(test)]
+mod images;
+#[cfg(test)]
 mod interfaces;
 #[cfg(test)]
 mod keep;

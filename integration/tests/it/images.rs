@@ -1,0 +1,332 @@
+//! Container images, Dockerfiles, compose files, own networks and Debian packages.
+
+mod registry;
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context as _, Result};
+use integration::{DevProcess, PmOutput, eventually};
+
+use self::registry::Registry;
+
+/// Starts as root, gives its volume to another user, and serves it on port 80 as that user.
+const SITE: &str = "FROM library/busybox:1
+RUN mkdir /srv && echo first > /srv/index.html && echo gone > /removed
+RUN rm /removed
+VOLUME /srv
+EXPOSE 80
+HEALTHCHECK CMD wget -qO- http://localhost/
+CMD echo $$ > /pid && chown -R www /srv && exec httpd -f -p 80 -u 999:999 -h /srv
+";
+
+/// One static program without a shell, which does not run as root.
+const BARE: &str = r#"FROM scratch
+COPY busybox /httpd
+COPY Dockerfile /www/index.html
+USER 1000
+EXPOSE 80
+ENTRYPOINT ["/httpd", "-f", "-h", "/www"]
+"#;
+
+/// A cluster for which the registry stands in for Docker Hub.
+async fn cluster() -> Result<Option<(DevProcess, Registry)>> {
+    let Some(registry) = Registry::start().await? else {
+        return Ok(None);
+    };
+    let dev = DevProcess::start().await?;
+    let refused = dev
+        .pm(&["deploy", &format!("{}/library/busybox:1", registry.host)])
+        .await?
+        .failure()?;
+    assert!(
+        refused.stderr.contains("pm registry add"),
+        "{}",
+        refused.stderr
+    );
+    let add = [
+        "registry",
+        "add",
+        "docker.io",
+        "--mirror",
+        &registry.host,
+        "--username",
+        "ci",
+    ];
+    PmOutput::with_input(&dev.config_home(), &add, "open-sesame\n")
+        .await?
+        .success()?;
+    Ok(Some((dev, registry)))
+}
+
+async fn pm(dev: &DevProcess, words: &str) -> Result<String> {
+    Ok(dev
+        .pm(&words.split(' ').collect::<Vec<_>>())
+        .await?
+        .success()?
+        .stdout)
+}
+
+async fn page(dev: &DevProcess, application: &str) -> Result<String> {
+    Ok(dev.get(&DevProcess::host(application), "/").await?.text())
+}
+
+/// Runs a script in the first instance of an application.
+async fn inside(dev: &DevProcess, application: &str, script: &str) -> Result<String> {
+    let id = dev
+        .instances(application)
+        .await?
+        .first()
+        .context("it has an instance")?
+        .id
+        .to_string();
+    Ok(dev
+        .pm(&["exec", &id, "--", "sh", "-c", script])
+        .await?
+        .success()?
+        .stdout)
+}
+
+/// Deploys a project with these files.
+async fn deploy(dev: &DevProcess, name: &str, files: &[(&str, &str)]) -> Result<PmOutput> {
+    let directory = dev.directory().join(name);
+    fs::create_dir_all(&directory)?;
+    for (path, text) in files {
+        fs::write(directory.join(path), text)?;
+    }
+    dev.pm(&["deploy", &directory.to_string_lossy()]).await
+}
+
+#[tokio::test]
+async fn a_volume_survives_updates_a_rollback_and_a_restore_with_its_owners() -> Result<()> {
+    let Some((dev, registry)) = cluster().await? else {
+        return Ok(());
+    };
+    registry.push("acme/site:1", SITE).await?;
+    pm(&dev, "deploy acme/site:1 --auto-update").await?;
+    assert_eq!(page(&dev, "site").await?, "first\n");
+    inside(
+        &dev,
+        "site",
+        "echo stored > /srv/index.html; touch /srv/own; chown 33:44 /srv/own; chmod 600 /srv/own",
+    )
+    .await?;
+    pm(&dev, "service backup site image-volumes").await?;
+    assert!(
+        pm(&dev, "deploy site --pull")
+            .await?
+            .contains("Nothing has changed")
+    );
+
+    registry
+        .push("acme/site:1", &format!("{SITE}ENV STEP=2\n"))
+        .await?;
+    pm(&dev, "deploy site --pull").await?;
+    assert_eq!(
+        inside(&dev, "site", "echo $STEP; cat /pid; ls /removed || true").await?,
+        "2\n1\n"
+    );
+    registry
+        .push("acme/site:1", &format!("{SITE}ENV STEP=3\n"))
+        .await?;
+    let api = dev.api()?.trim_start_matches("http://");
+    let hook = format!(
+        "POST /v1/registry-hook HTTP/1.1\r\nHost: {api}\r\nContent-Length: 9\r\n\r\nacme/site"
+    );
+    integration::Connection::open(api.parse()?)
+        .await?
+        .send(&hook)
+        .await?;
+    eventually("the webhook has deployed the image", || async {
+        let view = dev.application("site").await.ok()?;
+        (view.current?.0 == 3 && view.job.is_none()).then_some(())
+    })
+    .await?;
+    drop(registry);
+    pm(&dev, "rollback site").await?;
+    assert_eq!(
+        inside(&dev, "site", "echo $STEP; cat /srv/index.html; rm /srv/own").await?,
+        "2\nstored\n"
+    );
+
+    pm(&dev, "service restore site image-volumes --yes").await?;
+    assert_eq!(
+        inside(&dev, "site", "stat -c '%g %a' /srv/own").await?,
+        "44 600\n"
+    );
+    dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn images_on_the_same_port_see_nothing_of_each_other_and_outlive_the_agent() -> Result<()> {
+    let Some((mut dev, registry)) = cluster().await? else {
+        return Ok(());
+    };
+    registry.push("acme/site:1", SITE).await?;
+    registry.push("acme/bare:1", BARE).await?;
+    pm(&dev, "deploy acme/site:1").await?;
+    pm(&dev, "deploy acme/bare:1").await?;
+    let neighbor = dev
+        .instances("bare")
+        .await?
+        .first()
+        .and_then(|one| one.port)
+        .context("it has a port")?;
+
+    let attempts = [
+        format!("ls {}", dev.data().display()),
+        "ps | grep -q 'http[d] -f -h /www'".to_owned(),
+        format!("wget -qO- -T 2 http://$(ip route | awk '/default/ {{print $3}}'):{neighbor}/"),
+        "mount -t tmpfs tmpfs /tmp".to_owned(),
+        "ip rule flush && ! ip rule | grep -q 198.19".to_owned(),
+        "mknod /disk b 254 0".to_owned(),
+        "echo 1 > /proc/sys/vm/drop_caches".to_owned(),
+    ];
+    for attempt in attempts {
+        let script = format!("({attempt}) > /dev/null 2>&1 && echo possible || echo refused");
+        assert_eq!(
+            inside(&dev, "site", &script).await?,
+            "refused\n",
+            "{attempt}"
+        );
+    }
+
+    dev.kill().await?;
+    let mut direct = integration::Connection::open(([127, 0, 0, 1], neighbor).into()).await?;
+    assert_eq!(direct.get("bare", "/").await?.text(), BARE);
+    dev.spawn()?;
+    dev.ready().await?;
+    eventually("the router has its routes again", || async {
+        page(&dev, "site")
+            .await
+            .ok()
+            .filter(|text| text == "first\n")
+    })
+    .await?;
+    dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_dockerfile_is_built_with_its_arguments_and_secrets() -> Result<()> {
+    let Some((dev, _registry)) = cluster().await? else {
+        return Ok(());
+    };
+    let dockerfile = r#"FROM busybox:1 AS first
+ARG WHO=default
+COPY . /source
+RUN --mount=type=secret,id=TOKEN echo $WHO $(wc -c < /run/secrets/TOKEN) $(ls /source) > /page
+FROM busybox:1
+COPY --from=first /page /srv/index.html
+EXPOSE 8000
+CMD ["httpd", "-f", "-p", "8000", "-h", "/srv"]
+"#;
+    pm(&dev, "env set built WHO=me").await?;
+    pm(&dev, "env set built TOKEN --generate").await?;
+
+    let files = [
+        ("Dockerfile", dockerfile),
+        (".dockerignore", "ignored\nDockerfile\n"),
+        ("ignored", ""),
+        ("used", ""),
+    ];
+    deploy(&dev, "built", &files).await?.success()?;
+
+    assert_eq!(page(&dev, "built").await?, "me 64 used\n");
+    dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_services_of_a_compose_file_reach_each_other_and_their_database_by_name() -> Result<()>
+{
+    if !Path::new("/usr/bin/redis-server").exists() {
+        eprintln!("SKIPPED: Redis is not installed");
+        return Ok(());
+    }
+    let Some((dev, _registry)) = cluster().await? else {
+        return Ok(());
+    };
+    let compose = r#"services:
+  web:
+    image: busybox:${TAG:-1}
+    command: sh -c 'mkdir /srv && wget -qO /srv/index.html http://my_api/ && exec httpd -f -h /srv'
+    ports: ["8080:80"]
+    environment: {REDIS_HOST: cache, GREETING: "${WORD}, ${WHO:-world}"}
+    depends_on: {my_api: {condition: service_healthy}, setup: {condition: service_completed_successfully}}
+  my_api:
+    image: busybox:1
+    command: httpd -f -h /data
+    expose: [80]
+    volumes: ["shared:/data"]
+    healthcheck: {test: [CMD, test, -f, /data/index.html], interval: 1m30s}
+  setup:
+    image: busybox:1
+    command: cp /page /data/index.html
+    volumes: ["shared:/data", "./page.txt:/page:ro"]
+  cache:
+    image: redis:7
+"#;
+    let files = [
+        ("compose.yaml", compose),
+        (".env", "WORD=hello\n"),
+        ("page.txt", "migrated\n"),
+    ];
+
+    deploy(&dev, "stack", &files).await?.success()?;
+
+    assert_eq!(page(&dev, "stack").await?, "migrated\n");
+    assert_eq!(
+        dev.get("my-api.stack.default.localhost", "/").await?.status,
+        404
+    );
+    let script = r#"echo $GREETING $REDIS_PORT ${#REDIS_PASSWORD} | cut -c1-17; echo PING | nc -w 1 $REDIS_HOST 6379 | cut -c1-7"#;
+    let said = dev
+        .pm(&["run", "stack", "--", "sh", "-c", script])
+        .await?
+        .success()?
+        .stdout;
+    assert_eq!(said, "hello, world 6379\n-NOAUTH\n");
+    let privileged = format!("{compose}  other:\n    image: busybox:1\n    privileged: true\n");
+    let refused = deploy(&dev, "stack", &[("compose.yaml", &privileged)])
+        .await?
+        .failure()?;
+    assert!(
+        refused.stderr.contains("compose.yaml:22: `privileged`"),
+        "{}",
+        refused.stderr
+    );
+    dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_ordinary_program_gets_a_fixed_port_and_its_own_debian_package() -> Result<()> {
+    if !nix::unistd::geteuid().is_root()
+        || !Path::new("/usr/bin/apt-get").exists()
+        || Path::new("/usr/bin/figlet").exists()
+    {
+        eprintln!("SKIPPED: `apt` needs root and a Debian system without figlet");
+        return Ok(());
+    }
+    let dev = DevProcess::start().await?;
+    let manifest = "manifest: {format: 1}
+application: {name: fixed, apt: [figlet, no-such-package?]}
+instances:
+  - name: web
+    port: 80
+    runtime:
+      plugin: paasmaker.runtime.shell
+      version: 1
+      parameters: {launch_command: sh -c 'figlet -f term installed > index.html && exec python3 -m http.server 80'}
+";
+    deploy(&dev, "fixed", &[("manifest.yml", manifest)])
+        .await?
+        .success()?;
+
+    assert_eq!(page(&dev, "fixed").await?, "installed\n");
+    assert!(!Path::new("/usr/bin/figlet").exists());
+    dev.passed();
+    Ok(())
+}

@@ -1,0 +1,121 @@
+//! A real registry on the loopback interface, and images that `buildah` builds from BusyBox.
+
+use std::fs;
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::Stdio;
+
+use anyhow::{Result, ensure};
+use integration::eventually;
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+
+/// The user `ci` with the password `open-sesame`, hashed with bcrypt.
+const USERS: &str = "ci:$2y$04$6iNfWWU.RGhSW3am4SGWEuwqUnWXSW4BoySbJ1idtt94K1DtP4LJS\n";
+
+/// The image `busybox:1`, which has a user `www`.
+const BASE: &str = r#"FROM scratch
+COPY busybox /bin/busybox
+RUN ["/bin/busybox", "--install", "/bin"]
+RUN mkdir -p /etc /tmp && chmod 1777 /tmp && echo root:x:0:0::/root:/bin/sh > /etc/passwd && echo www:x:999:999::/srv:/bin/sh >> /etc/passwd
+"#;
+
+/// A private registry, until it is dropped.
+pub(super) struct Registry {
+    pub(super) host: String,
+    directory: TempDir,
+    _server: Child,
+}
+
+impl Registry {
+    /// Starts a registry that has `busybox:1`; none if this machine cannot run these tests.
+    pub(super) async fn start() -> Result<Option<Self>> {
+        let programs = [
+            "/usr/bin/docker-registry",
+            "/usr/bin/buildah",
+            "/bin/busybox",
+            "/usr/sbin/nft",
+        ];
+        if !nix::unistd::geteuid().is_root()
+            || !programs.iter().all(|path| Path::new(path).exists())
+        {
+            eprintln!(
+                "SKIPPED: images need root, docker-registry, buildah, busybox-static and nftables"
+            );
+            return Ok(None);
+        }
+        let directory = tempfile::tempdir()?;
+        let (root, host) = (
+            directory.path(),
+            TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string(),
+        );
+        let settings = format!(
+            "version: 0.1\nhttp: {{addr: '{host}'}}\nstorage: {{filesystem: {{rootdirectory: blobs}}}}\nauth: {{htpasswd: {{realm: test, path: users}}}}\n"
+        );
+        fs::write(root.join("registry.yml"), settings)?;
+        fs::write(root.join("users"), USERS)?;
+        fs::create_dir(root.join("context"))?;
+        fs::copy("/bin/busybox", root.join("context/busybox"))?;
+        let mut command = Command::new("docker-registry");
+        command
+            .args(["serve", "registry.yml"])
+            .current_dir(root)
+            .stdout(Stdio::null())
+            .stderr(Stdio::null());
+        let server = command.kill_on_drop(true).spawn()?;
+        eventually("the registry listens", || async {
+            tokio::net::TcpStream::connect(&host).await.ok()
+        })
+        .await?;
+        let registry = Self {
+            host,
+            directory,
+            _server: server,
+        };
+        registry.push("library/busybox:1", BASE).await?;
+        Ok(Some(registry))
+    }
+
+    /// Builds an image and pushes it. `FROM library/busybox:1` names the base.
+    pub(super) async fn push(&self, name: &str, dockerfile: &str) -> Result<()> {
+        let root = self.directory.path();
+        fs::write(root.join("context/Dockerfile"), dockerfile)?;
+        let target = format!("docker://{}/{name}", self.host);
+        let build = [
+            "build",
+            "--layers",
+            "--isolation=chroot",
+            "--format=docker",
+            "--tag",
+            name,
+            "context",
+        ];
+        let push = [
+            "push",
+            "--tls-verify=false",
+            "--creds=ci:open-sesame",
+            name,
+            &target,
+        ];
+        for words in [&build[..], &push] {
+            let mut command = Command::new("buildah");
+            command
+                .arg("--root")
+                .arg(root.join("storage"))
+                .arg("--runroot")
+                .arg(root.join("run"));
+            let output = command
+                .arg("--storage-driver=vfs")
+                .args(words)
+                .current_dir(root)
+                .output()
+                .await?;
+            ensure!(
+                output.status.success(),
+                "{}",
+                String::from_utf8_lossy(&output.stderr)
+            );
+        }
+        Ok(())
+    }
+}
