@@ -29,10 +29,10 @@ pub use volume::{VOLUMES, VOLUMES_MAX, Volume, absolute_path, is_disposable};
 /// The key of notices about images in the response to a deployment.
 pub const NOTICE_KEY: &str = "images";
 
-/// How long an image may take to start by default. Many migrate their database first.
+/// The default start timeout of images. Many migrate their database first.
 pub const START_TIMEOUT: Span = Span::seconds(180);
 
-/// How long an image may take to stop by default, as in Docker. Some ignore the signal, and requests wait meanwhile.
+/// The default grace period of images, as in Docker. Some ignore the signal, and requests wait meanwhile.
 pub const STOP_GRACE: Span = Span::seconds(10);
 
 /// An ability that nodes report as a version of the image runtime.
@@ -60,7 +60,7 @@ impl Ability {
         }
     }
 
-    /// What a node needs for it, to complete "a node needs …".
+    /// Its requirements, to complete "a node needs …".
     #[must_use]
     pub const fn needs(self) -> &'static str {
         match self {
@@ -75,7 +75,7 @@ impl Ability {
 /// The image of an instance type, and what the manifest changes in its configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ImageSpec {
-    /// Where the image comes from.
+    /// The origin of the image.
     pub source: ImageSource,
     /// A launch command that replaces the entrypoint; empty for none.
     pub entrypoint: Option<String>,

@@ -25,6 +25,6 @@ pub struct Peer {
     pub names: Vec<String>,
     /// Its port under these names.
     pub port: u16,
-    /// Where it runs now, each as `HOST:PORT`.
+    /// Its current addresses, each as `HOST:PORT`.
     pub targets: Vec<String>,
 }

@@ -117,11 +117,11 @@ pub struct Source<'a> {
     pub runtimes: &'a [RuntimeView],
     /// Parses the text of a `.env` file. An error completes "the file's …".
     pub parse_variables: fn(&str) -> Result<BTreeMap<String, String>, String>,
-    /// Which files count.
+    /// The choice of files to build from.
     pub approach: Approach,
 }
 
-/// Which files of a project count. An application keeps being built as it was first.
+/// The files that a project is built from. An application keeps being built as it was first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Approach {
     /// Those that fit best: the application is new.

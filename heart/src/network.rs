@@ -33,10 +33,10 @@ pub(crate) const NAME_SERVERS: &str = "/etc/resolv.conf";
 /// The list of hostnames.
 pub(crate) const HOSTS: &str = "/etc/hosts";
 
-/// How often to check whether a reload of the firewall has removed our table.
+/// The time between checks whether a reload of the firewall has removed our table.
 const TABLE_LOOK: Duration = Duration::from_secs(2);
 
-/// How often an instance checks whether the types under `after` are ready, and for how long.
+/// The interval and the time limit of the wait for the types under `after`.
 const AFTER_LOOK: Duration = Duration::from_millis(50);
 const AFTER_PATIENCE: Duration = Duration::from_secs(15 * 60);
 

@@ -19,7 +19,7 @@ use crate::sealing::OpenError;
 
 pub(crate) use updates::ImageUpdates;
 
-/// How long all registries together may take. Clients wait 15 seconds for the response to a deployment.
+/// The time limit for all registries together. Clients wait 15 seconds for the response to a deployment.
 const PATIENCE: Duration = Duration::from_secs(12);
 
 /// Why the images of a version cannot be used.

@@ -31,9 +31,9 @@ pub struct HealthCommand {
     pub arguments: Vec<String>,
     /// The time between two checks.
     pub interval: Span,
-    /// How long a check may take.
+    /// The time limit of one check.
     pub timeout: Span,
-    /// How many checks must fail in a row before the instance gets no more requests.
+    /// The number of failures in a row after which the instance stops getting requests.
     pub retries: u32,
 }
 

@@ -79,7 +79,7 @@ fn reference(text: &str) -> (&str, &str, &str) {
         };
         open == 0
     });
-    // A brace that is never closed takes the rest, so that many of them cost no more than one.
+    // An unclosed brace takes the rest of the text, which keeps the time linear.
     let (modifier, rest) = end
         .and_then(|end| rest.split_at_checked(end))
         .unwrap_or((rest, ""));

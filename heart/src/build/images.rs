@@ -24,7 +24,7 @@ use crate::image::{IMAGES, MANIFEST, StoredImage, blob_name, needs_sandbox, unus
 use crate::sandbox::UserRange;
 use crate::shim::Secrets;
 
-/// How many layers to download at once.
+/// The number of layers to download at once.
 const DOWNLOADS_AT_ONCE: usize = 3;
 
 impl Shared {

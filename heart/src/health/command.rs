@@ -16,7 +16,7 @@ use crate::shim::{Ending, ExitRecord, Secrets, Specification, Streams};
 /// The size of the pipe for the output, which is read at the end. Checks with `curl` print a whole page.
 const OUTPUT_MAX_BYTES: usize = 1 << 20;
 
-/// How much of the output may explain a failure.
+/// The bytes of output that are read to explain a failure.
 const READ_BYTES: u64 = 4096;
 
 /// The command of a health check.

@@ -49,7 +49,7 @@ pub(crate) struct ContainedProcess<'a> {
     pub(crate) port: Option<u16>,
 }
 
-/// How to start the program of an image.
+/// The arguments, working directory and stop signal of an image.
 #[derive(Debug)]
 pub(crate) struct ImageLaunch {
     pub(crate) arguments: Vec<String>,

@@ -129,7 +129,7 @@ fn drop_capabilities() -> io::Result<()> {
     let all = (0..u64::BITS).map(|bit| CapabilitySet::from_bits_retain(1 << bit));
     for capability in all.filter(|one| !CAPABILITIES.contains(*one)) {
         match remove_capability_from_bounding_set(capability) {
-            // The kernel has no more.
+            // This is past the last capability of the kernel.
             Err(Errno::INVAL) => break,
             removed => removed?,
         }

@@ -30,16 +30,16 @@ const CONNECTIONS_MAX: usize = 16_384;
 const QUERIES_MAX: usize = 256;
 const QUERY_MAX_BYTES: usize = 4096;
 
-/// How long a connection waits for a peer that is starting or moving.
+/// The longest wait for a peer that is starting or moving.
 const PEER_PATIENCE: Duration = Duration::from_secs(60);
 
-/// How long one target may take to accept a connection, or to answer a query.
+/// The time limit for one target to accept a connection, or to answer a query.
 const TARGET_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The pause before another attempt to accept or connect.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// How often to check whether the program still listens.
+/// The time between checks whether the program still listens.
 const STILL_LISTENS_EVERY: Duration = Duration::from_secs(1);
 
 const DNS_PORT: u16 = 53;

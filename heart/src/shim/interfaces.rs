@@ -25,7 +25,7 @@ pub(crate) const SUBNET: Ipv4Addr = Ipv4Addr::new(198, 19, 0, 0);
 /// The number of pairs that fit into the subnet.
 const PAIRS: u32 = 1 << 15;
 
-/// How many numbers to try for a pair. The first depends on the shim's PID, and is nearly always free.
+/// The most attempts to find a free pair. The first number depends on the shim's PID, and is nearly always free.
 const TRIES: u32 = 256;
 
 /// The address from which a program gets requests. It is private, so that programs trust the router's headers, but not

@@ -51,7 +51,7 @@ pub struct PeerListener {
     /// True if the program listens on the same port. Linux would not let both listen, so the forwarder uses another
     /// port, and a rule of nftables in this network leads there.
     pub is_redirected: bool,
-    /// Where it leads.
+    /// The type or service behind the name.
     pub peer: Peer,
 }
 

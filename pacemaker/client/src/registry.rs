@@ -18,7 +18,7 @@ pub const CONFIG_MAX_BYTES: u64 = 4 << 20;
 /// The most layers: four times as many as Docker supports.
 pub const LAYERS_MAX: usize = 512;
 
-/// How long a registry may take to accept a connection, or to send more.
+/// The time limit for a registry to accept a connection, or to send more.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Why an image is unavailable. The messages do not repeat responses, which may come from any local port.

@@ -23,7 +23,7 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 /// The time between a webhook and its check. Anyone can send one, so this limits the requests to the registry.
 const HOOK_DELAY: Duration = Duration::from_secs(3);
 
-/// How long a check waits for a running job of the application: longer than most deployments.
+/// The longest wait for a running job of the application: longer than most deployments.
 const JOB_PATIENCE: Duration = Duration::from_secs(3600);
 
 /// Looks for newer images; clones share the webhooks that wait.
@@ -31,7 +31,7 @@ const JOB_PATIENCE: Duration = Duration::from_secs(3600);
 pub(crate) struct ImageUpdates {
     proposer: Proposer,
     one_offs: OneOffs,
-    /// When this leader last checked each application.
+    /// The time of this leader's last check of each application.
     checked: BTreeMap<ApplicationId, Instant>,
     hooked: Arc<Mutex<BTreeSet<ApplicationId>>>,
 }

@@ -26,10 +26,10 @@ const WHITEOUT: &[u8] = b".wh.";
 /// The entry that removes what earlier layers have put into its directory.
 const OPAQUE: &str = ".wh..wh..opq";
 
-/// The user `nobody`, who gets the files of users outside of an application's range.
+/// The kernel's overflow ID, which replaces IDs outside of an application's range.
 const OVERFLOW: u16 = 65_534;
 
-/// How often to resolve a path. The kernel gives up if anything on the machine is renamed or mounted meanwhile.
+/// The most attempts to resolve a path. The kernel gives up if anything on the machine is renamed or mounted meanwhile.
 const RESOLVE_TRIES: usize = 256;
 
 /// The user IDs on the node that stand for those in an image. Groups have the same.
