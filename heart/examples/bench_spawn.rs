@@ -8,11 +8,15 @@
 //!
 //! Before each start, bare or managed, there is a short pause, as in a heart, so that the previous shim's cleanup is
 //! not measured. The last line has no pauses: it measures a burst of starts.
+//!
+//! As root, it also compares an image (Debian's `busybox-static`, with a range of users and its own network) with an
+//! ordinary sandbox.
 
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fs;
 use std::io::Write as _;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -21,9 +25,9 @@ use common::application::StopSignal;
 use common::id::{InstanceId, NodeId};
 use common::time::Span;
 use heart::Config;
-use heart::sandbox::Sandbox;
+use heart::sandbox::{Files, ImageRoot, Sandbox, UserRange};
 use heart::shim::{
-    LogLimits, ProcessIdentity, ProcessRecord, Secrets, Spawner, Specification, Started,
+    LogLimits, Network, ProcessIdentity, ProcessRecord, Secrets, Spawner, Specification, Started,
 };
 use pacemaker_client::Client;
 
@@ -55,7 +59,14 @@ fn main() -> Result<(), Box<dyn Error>> {
             "sandbox, bwrap",
             [StartMethod::Bubblewrap, StartMethod::Sandboxed],
         ),
+        (
+            "image, sandbox",
+            [StartMethod::Sandboxed, StartMethod::Image],
+        ),
     ] {
+        if pair[1] == StartMethod::Image && bench.image.is_none() {
+            continue;
+        }
         writeln!(out, "{name}")?;
         for bytes in [SMALL_BYTES, LARGE_BYTES] {
             let memory = vec![1_u8; bytes];
@@ -78,6 +89,8 @@ enum StartMethod {
     Managed,
     /// Under a shim, in a sandbox.
     Sandboxed,
+    /// Under a shim, in an image with its own network.
+    Image,
     /// In a sandbox of Debian's bubblewrap. It does not say when the program has been executed, so a start is over
     /// when the program ends.
     Bubblewrap,
@@ -110,6 +123,39 @@ struct Bench {
     spawner: Spawner,
     place: PathBuf,
     sandbox: Sandbox,
+    image: Option<Sandbox>,
+}
+
+/// The sandbox of an image that has only the program; none without root or BusyBox.
+fn image(config: &Config, spawner: &Spawner) -> Result<Option<Sandbox>, Box<dyn Error>> {
+    let mut sandbox = heart::sandbox::sample(config, spawner)?;
+    let (Some(user), Files::Layered { tree, .. }) = (sandbox.user, &sandbox.files) else {
+        return Ok(None);
+    };
+    let programs = sandbox.heart.join(tree).join("bin");
+    fs::create_dir_all(&programs)?;
+    fs::copy("/bin/busybox", programs.join("true"))?;
+    sandbox.home = "/".into();
+    sandbox.mounts.clear();
+    sandbox.image = Some(ImageRoot {
+        hostname: "web".to_owned(),
+        directory: "/".into(),
+        is_init: true,
+        ..ImageRoot::default()
+    });
+    sandbox.users = Some(UserRange {
+        on_node: Some((user, 1 << 31)),
+        ..UserRange::default()
+    });
+    sandbox.network = Some(Network {
+        incoming: Some(((Ipv4Addr::LOCALHOST, 0).into(), 80)),
+        peers: Vec::new(),
+        peers_file: config.data_dir.join("peers"),
+        name_servers: Vec::new(),
+        node: Ipv4Addr::LOCALHOST.into(),
+        instance_ports: (20_000, 30_000),
+    });
+    Ok(Some(sandbox))
 }
 
 impl Bench {
@@ -119,9 +165,11 @@ impl Bench {
         fs::create_dir_all(&place)?;
         let spawner = Spawner::new(program.clone(), vec!["shim".into()]);
         let client = Client::new(&["http://127.0.0.1:1".to_owned()], "unused")?;
-        let config = Config::new(NodeId(1), place.clone(), program, client);
+        let config =
+            |name| Config::new(NodeId(1), place.join(name), program.clone(), client.clone());
         Ok(Self {
-            sandbox: heart::sandbox::sample(&config, &spawner)?,
+            sandbox: heart::sandbox::sample(&config("ordinary"), &spawner)?,
+            image: image(&config("image"), &spawner)?,
             spawner,
             place,
         })
@@ -183,6 +231,7 @@ impl Bench {
                     StartMethod::Bare => plain_start(&mut Command::new(PROGRAM))?,
                     StartMethod::Managed => self.managed_start(None)?,
                     StartMethod::Sandboxed => self.managed_start(Some(&self.sandbox))?,
+                    StartMethod::Image => self.managed_start(self.image.as_ref())?,
                     StartMethod::Bubblewrap => {
                         let mut command = Command::new("bwrap");
                         command
