@@ -75,7 +75,8 @@ pub fn fill(value: &str, credentials: &ServiceCredentials) -> Option<String> {
     Some(filled)
 }
 
-/// The key under which credentials name the host and the port that replace theirs in an instance's own network.
+/// The key under which credentials name the host and the port that replace theirs: those in an instance's own network,
+/// or those to which their server has moved.
 pub const FORWARDED: &str = "forwarded";
 
 /// Replaces the address in opened credentials with the one under [`FORWARDED`], if there is one.

@@ -14,6 +14,7 @@ mod drain;
 mod exclusive;
 mod handover;
 mod https;
+mod images;
 mod logs;
 mod membership;
 mod notifications;

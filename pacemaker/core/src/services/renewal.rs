@@ -3,18 +3,23 @@
 
 use std::collections::BTreeSet;
 
+use common::application::InstanceTypeSpec;
+use common::assignment::ServiceCredentials;
+use common::credentials::FORWARDED;
 use common::id::{ApplicationId, Generation, ServiceName, VersionNumber};
+use common::image::Ability;
 use common::job::{JobKind, StepName};
 use common::manifest::service::PROGRAM;
 use common::secret::Hidden;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::backups::check_service;
 use super::{ServerState, Source};
 use crate::applications::check_idle;
 use crate::jobs::{switching_steps, with_release};
 use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::nodes::has_ability;
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;
@@ -48,6 +53,17 @@ impl LogCommand for RenewServices {
         let version = current(application)?;
         if let Some(service) = &self.rotate {
             change.state.check_password(application, version, service)?;
+        }
+        if let Some(credentials) = change
+            .state
+            .redirected(application, version)
+            .filter(|_| self.rotate.is_none())
+        {
+            let number = version.number;
+            if let Some(version) = change.version(self.application, number) {
+                version.credentials = Some(credentials);
+            }
+            return Ok(Outcome::Done);
         }
         let words = match &self.rotate {
             Some(service) => format!("another password for `{service}`"),
@@ -131,6 +147,45 @@ impl State {
         }
     }
 
+    /// The credentials of a version with the present addresses of its managed servers, if its processes need no release
+    /// for that, because they reach their databases by name. Backups and exports still need the addresses.
+    fn redirected(
+        &self,
+        application: &Application,
+        version: &Version,
+    ) -> Option<ServiceCredentials> {
+        let has_network = |node| {
+            self.nodes
+                .get(&node)
+                .is_some_and(|one| has_ability(&one.node.description, Ability::Network))
+        };
+        let uses_names = version
+            .spec
+            .instance_types
+            .iter()
+            .all(InstanceTypeSpec::wants_network)
+            && self
+                .instances_of(version)
+                .all(|instance| has_network(instance.node));
+        let mut all = version
+            .credentials
+            .clone()
+            .filter(|_| uses_names && application.borrowed.is_empty())?;
+        for (name, credentials) in &mut all {
+            if let Ok(name) = ServiceName::parse(name)
+                && let ServerState::Running { address, port } = self.standing(application.id, &name)
+            {
+                let mut known = credentials.reveal().as_object()?.clone();
+                known.insert(
+                    FORWARDED.to_owned(),
+                    json!({ "hostname": address, "port": port }),
+                );
+                *credentials = Hidden::new(Value::Object(known));
+            }
+        }
+        Some(all)
+    }
+
     /// Applications that may have an outdated address or password of a service: those that have changed since
     /// `noticed`, and those that share services with them.
     #[must_use]
@@ -176,7 +231,8 @@ impl State {
                 else {
                     return false;
                 };
-                let told = |key: &str| told.and_then(|told| told.reveal().get(key));
+                let told = told.map(|told| told.reveal().get(FORWARDED).unwrap_or(told.reveal()));
+                let told = |key: &str| told.and_then(|told| told.get(key));
                 told("hostname").and_then(Value::as_str) != Some(&address.to_string())
                     || told("port").and_then(Value::as_u64) != Some(u64::from(port))
             }
