@@ -2,8 +2,10 @@
 
 mod first_page;
 mod image;
+mod output;
 mod package;
 mod rebuild;
+mod recognition;
 mod requests;
 mod settings;
 mod start;
@@ -13,14 +15,12 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueHint};
 use common::api::DeployRequest;
 use common::api::applications::SuggestedService;
-use common::api::{ApplicationView, JobStarted, NoQuery, runtimes};
-use common::id::{ApplicationName, JobId, VersionNumber};
-use common::manifest::Notice;
+use common::api::{ApplicationView, JobStarted};
+use common::id::ApplicationName;
 use common::origin::Origin;
-use common::project::{Approach, SERVICES_KEY, without_suggestions};
+use common::project::{SERVICES_KEY, without_suggestions};
 use common::repository::ProjectFolder;
 use common::revision::Revision;
-use serde::Serialize;
 
 use crate::access::GlobalArguments;
 use crate::connection::Connection;
@@ -28,7 +28,7 @@ use crate::domain::tell_unanswered;
 use crate::error::{CommandError, code};
 use crate::follow::follow;
 use crate::keep::{tell_suggestions, tell_unkept};
-use crate::manifest::{self, Manifest};
+use crate::manifest::Manifest;
 use crate::origin::Project;
 use crate::output::Output;
 use crate::project::ApproachArguments;
@@ -37,9 +37,12 @@ use crate::scale::tell_changes;
 use crate::source::Source;
 use crate::value;
 
+use self::output::human;
 use self::package::Package;
+use self::recognition::{fit_runtimes, read_manifest, tell_conclusions};
 use self::start::Start;
 
+pub(crate) use self::output::DeployOutput;
 pub(crate) use self::start::overtaken;
 
 /// Arguments of `pm deploy`.
@@ -77,9 +80,9 @@ pub(crate) struct DeployArguments {
     /// The port on which an image listens [default: the one that it exposes].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) port: Option<u16>,
-    /// Deploy newer images with this tag automatically: daily, and after the registry's webhook.
-    #[arg(long)]
-    pub(crate) auto_update: bool,
+    /// Deploy newer images with this tag automatically: daily, and after the registry's webhook. `=false` ends that.
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    pub(crate) auto_update: Option<bool>,
     #[command(flatten)]
     pub(crate) approach: ApproachArguments,
     /// Start the new version next to the current one, without making it current.
@@ -136,26 +139,6 @@ impl DeployArguments {
             ..Self::default()
         })
     }
-}
-
-/// The result of `pm deploy`.
-#[derive(Debug, Serialize)]
-pub(crate) struct DeployOutput {
-    pub(crate) application: ApplicationName,
-    pub(crate) version: VersionNumber,
-    /// The job that deployed it; `None` if nothing had changed.
-    pub(crate) job: Option<JobId>,
-    /// False if `--detach` skipped the wait for the end.
-    pub(crate) is_finished: bool,
-    /// The URLs of the application.
-    pub(crate) urls: Vec<String>,
-    /// The parts of the manifest that have no effect yet.
-    pub(crate) notices: Vec<Notice>,
-    /// What the package lacks, and what it may contain by mistake.
-    pub(crate) package_notices: Vec<String>,
-    /// The commit that was already current; `None` if something was deployed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) unchanged: Option<Revision>,
 }
 
 /// Deploys a project and prints the result.
@@ -311,59 +294,6 @@ fn deploying(directory: &Path) -> String {
     format!("deploy {}", directory.display())
 }
 
-fn read_manifest(arguments: &DeployArguments, doing: &str) -> Result<Manifest, CommandError> {
-    let directory = &arguments.directory;
-    if directory.is_file() {
-        let why = format!("{} is a file", directory.display());
-        return Err(CommandError::new(code::FILE, doing, why)
-            .next("name its directory, and use --manifest for a manifest with another name"));
-    }
-    let path = arguments.manifest.as_ref().unwrap_or(directory);
-    match arguments.approach.chosen() {
-        Some(_)
-            if arguments.manifest.is_some() || directory.join(manifest::MANIFEST_FILE).exists() =>
-        {
-            Err(CommandError::new(
-                code::USAGE,
-                doing,
-                "--compose and --dockerfile are for projects without a manifest",
-            ))
-        }
-        Some(approach) => {
-            manifest::take(doing, directory, arguments.name.as_ref(), (&[], approach))
-        }
-        None => manifest::read(doing, path, arguments.name.as_ref()),
-    }
-}
-
-/// Recognizes a project without a manifest again, with the versions of languages that the cluster has.
-async fn fit_runtimes(
-    connection: &Connection,
-    arguments: &DeployArguments,
-    manifest: Manifest,
-) -> Result<Manifest, CommandError> {
-    if manifest.reasons.is_empty() {
-        return Ok(manifest);
-    }
-    let doing = deploying(&arguments.directory);
-    let runtimes = connection
-        .client
-        .get(&runtimes::LIST, (), &NoQuery {})
-        .await;
-    let runtimes = runtimes.map_err(connection.failed(&doing))?;
-    let before = find(connection, &manifest.checked.spec.application).await?;
-    let approach = arguments
-        .approach
-        .chosen()
-        .unwrap_or_else(|| approach_of(before.as_ref()));
-    manifest::take(
-        &doing,
-        &manifest.path,
-        arguments.name.as_ref(),
-        (&runtimes, approach),
-    )
-}
-
 /// An application of the workspace; none if it does not exist yet.
 async fn find(
     connection: &Connection,
@@ -377,27 +307,6 @@ async fn find(
         .map_err(connection.failed(format!("find `{name}`")))?
         .into_iter()
         .next())
-}
-
-/// The way in which an application has been built so far.
-fn approach_of(application: Option<&ApplicationView>) -> Approach {
-    let used = application.and_then(|one| {
-        one.versions
-            .iter()
-            .find(|version| Some(version.number) == one.current.or(one.previous))
-    });
-    let Some(types) = used.map(|version| &version.instance_types) else {
-        return Approach::Best;
-    };
-    if types.iter().any(|one| one.interpolates) {
-        Approach::Compose
-    } else if types.iter().any(|one| one.image.is_some()) {
-        Approach::Dockerfile
-    } else if types.iter().any(|one| one.port.is_some()) {
-        Approach::LanguageWithPort
-    } else {
-        Approach::Language
-    }
 }
 
 async fn deploy_checked(
@@ -555,48 +464,4 @@ async fn see_through(
         }
     }
     Ok(deployed)
-}
-
-/// Prints what was concluded from the project's files, and the notices about the manifest.
-fn tell_conclusions(connection: &Connection, manifest: &Manifest) {
-    if !manifest.reasons.is_empty() {
-        let line = "no manifest.yml, so the settings come from the project's own files (`pm init` writes them to a manifest):";
-        connection.progress.line(line);
-    }
-    for reason in &manifest.reasons {
-        connection.progress.line(&format!("  {reason}"));
-    }
-    for notice in &manifest.checked.notices {
-        connection
-            .progress
-            .line(&manifest::notice_line(&manifest.path, notice));
-    }
-}
-
-fn human(deployed: &DeployOutput) -> String {
-    let DeployOutput {
-        application,
-        version,
-        job,
-        ..
-    } = deployed;
-    if let Some(revision) = &deployed.unchanged {
-        return format!(
-            "Nothing has changed: version {version} already is commit {revision}. `pm restart` replaces its processes, and `pm deploy --rebuild {application}` builds it again."
-        );
-    }
-    if job.is_none() {
-        return format!("Nothing has changed: version {version} has the same files.");
-    }
-    if let Some(job) = job.filter(|_| !deployed.is_finished) {
-        return format!(
-            "Job {job} is deploying version {version} of `{application}`; `pm job follow {job}` shows its progress."
-        );
-    }
-    let mut text = format!("Deployed version {version} of `{application}`.\n");
-    for url in &deployed.urls {
-        text.push_str(url);
-        text.push('\n');
-    }
-    text
 }

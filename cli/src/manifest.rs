@@ -128,7 +128,10 @@ pub(crate) fn take(
 }
 
 /// Finds the manifest in a directory, with a notice if there are two.
-fn find(doing: &str, directory: &Path) -> Result<Option<(PathBuf, Option<Notice>)>, CommandError> {
+pub(crate) fn find(
+    doing: &str,
+    directory: &Path,
+) -> Result<Option<(PathBuf, Option<Notice>)>, CommandError> {
     let (usual, other) = (directory.join(MANIFEST_FILE), directory.join(OTHER_FILE));
     match (usual.exists(), other.exists()) {
         (true, false) => Ok(Some((usual, None))),

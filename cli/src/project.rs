@@ -47,6 +47,9 @@ pub(crate) fn recognise(
     let source = Source {
         paths: &paths,
         read: &read,
+        has_entries: &|path| {
+            fs::read_dir(directory.join(path)).is_ok_and(|mut all| all.next().is_some())
+        },
         runtimes,
         parse_variables,
         approach,
@@ -65,6 +68,7 @@ fn parse_variables(text: &str) -> Result<BTreeMap<String, String>, String> {
         .variables
         .into_iter()
         .map(|(name, value)| (name.to_string(), value))
+        .chain(found.reserved)
         .collect())
 }
 

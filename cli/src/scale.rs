@@ -252,6 +252,7 @@ mod tests {
         let mut web = InstanceTypeView {
             image: None,
             interpolates: false,
+            auto_update: false,
             port: None,
             name: "web".parse().unwrap(),
             quantity: 1,

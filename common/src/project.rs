@@ -15,6 +15,7 @@ mod compose;
 mod crontab;
 mod database;
 mod deno;
+mod divio;
 mod docker;
 mod dotcloud;
 mod dotnet;
@@ -113,6 +114,8 @@ pub struct Source<'a> {
     pub paths: &'a BTreeSet<String>,
     /// Reads a file; returns none if it is missing or not text.
     pub read: &'a dyn Fn(&str) -> Option<String>,
+    /// True for a directory that is not empty, even if `paths` leaves it out.
+    pub has_entries: &'a dyn Fn(&str) -> bool,
     /// The runtimes that the cluster has; empty if that is unknown.
     pub runtimes: &'a [RuntimeView],
     /// Parses the text of a `.env` file. An error completes "the file's …".
@@ -147,6 +150,11 @@ impl fmt::Debug for Source<'_> {
 impl Source<'_> {
     fn has(&self, path: &str) -> bool {
         self.paths.contains(path)
+    }
+
+    /// True for a file, even in a hidden directory.
+    fn has_anywhere(&self, path: &str) -> bool {
+        self.has(path) || (self.read)(path).is_some()
     }
 
     /// True if the cluster has an ability, or if its runtimes are unknown.
@@ -197,11 +205,18 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
         source.has(docker::FILE),
     );
     let of_compose = || compose::draft(name, source).map(Draft::finish);
-    let of_dockerfile = || docker::image::draft(name, source).finish();
+    let of_divio = || divio::draft(name, source);
+    let of_dockerfile = || {
+        of_divio()
+            .unwrap_or_else(|| docker::image::draft(name, source))
+            .finish()
+    };
     if source.approach == Approach::Compose && has_compose {
         return of_compose();
     }
-    if source.approach == Approach::Dockerfile && has_dockerfile {
+    let is_new_divio =
+        source.approach == Approach::Best && source.can(Ability::Buildah) && of_divio().is_some();
+    if source.approach == Approach::Dockerfile && has_dockerfile || is_new_divio {
         return Ok(of_dockerfile());
     }
     let usual = of_language(name, source);
@@ -216,7 +231,11 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
         .any(|add| add(source, &mut Draft::new(name)));
     let is_translated = usual.as_ref().is_ok_and(|draft| draft.is_translated);
     if is_open && has_compose && !has_language && !is_translated && source.can(Ability::Images) {
-        return of_compose().or_else(|error| usual.map(Draft::finish).map_err(|_| error));
+        return of_compose().or_else(|error| {
+            let mut draft = usual.map_err(|_| error.clone())?;
+            draft.warn(format!("{error}, so the project's other files are used"));
+            Ok(draft.finish())
+        });
     }
     // An image would lose the files that the language's build keeps.
     let is_better = |draft: &Draft| {

@@ -22,6 +22,7 @@ use host::own;
 use pacemaker_client::registry::{CONFIG_MAX_BYTES, LAYERS_MAX};
 use package::{ImageTree, Limits, Owners};
 use rustix::fs::OFlags;
+use rustix::io::Errno;
 use rustix::process::geteuid;
 use serde::Deserialize;
 
@@ -157,21 +158,25 @@ impl<'a> StoredImage<'a> {
             .owners
             .map(|owners| owners.on_node(account.user.into()));
         for (inside, source) in &self.spec.files {
-            let copied = open_below(&self.package, Path::new(source), OFlags::NONBLOCK)
-                .map_err(io::Error::from)
-                .and_then(|source| {
-                    tree.replace(Path::new(inside), |path| {
-                        if source.metadata()?.is_dir() {
-                            return package::copy_tree(
-                                &name_of(&source),
-                                path,
-                                target.deployed,
-                                owner,
-                            );
-                        }
-                        fs::copy(name_of(&source), path).and_then(|_| own(path, owner))
-                    })
-                });
+            let opened = open_below(&self.package, Path::new(source), OFlags::NONBLOCK);
+            // The first files of a volume are often ignored, and so not part of the source.
+            if matches!(opened, Err(Errno::NOENT))
+                && self
+                    .spec
+                    .volumes
+                    .iter()
+                    .any(|volume| volume.path == *inside)
+            {
+                continue;
+            }
+            let copied = opened.map_err(io::Error::from).and_then(|source| {
+                tree.replace(Path::new(inside), |path| {
+                    if source.metadata()?.is_dir() {
+                        return package::copy_tree(&name_of(&source), path, target.deployed, owner);
+                    }
+                    fs::copy(name_of(&source), path).and_then(|_| own(path, owner))
+                })
+            });
             copied.map_err(|error| {
                 io::Error::other(format!(
                     "could not copy `{source}` of the source to {inside}: {error}"

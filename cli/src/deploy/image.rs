@@ -22,7 +22,7 @@ pub(super) fn named(arguments: &DeployArguments) -> Result<Option<&str>, Command
         is_reference(text) && (text.contains(':') || has_registry) && !arguments.directory.exists()
     };
     let reference = arguments.directory.to_str().filter(is_image);
-    if reference.is_none() && (arguments.port.is_some() || arguments.auto_update) {
+    if reference.is_none() && (arguments.port.is_some() || arguments.auto_update.is_some()) {
         let why = "--port and --auto-update are for an image with its tag, such as nginx:1";
         return Err(CommandError::new(code::USAGE, "deploy", why)
             .next("for a project, write `port` or `auto_update` in its manifest"));
@@ -72,7 +72,10 @@ pub(super) async fn run(
     }
     let port = arguments.port.or_else(|| same?.port);
     let mut manifest = of_image(name.as_str(), reference, port).manifest;
-    if arguments.auto_update {
+    if arguments
+        .auto_update
+        .unwrap_or_else(|| same.is_some_and(|same| same.auto_update))
+    {
         manifest.push_str("        auto_update: true\n");
     }
     let failed = |error: std::io::Error| CommandError::file(&doing, &error);

@@ -47,7 +47,7 @@ pub(super) fn read(
     for name in except.filter(|name| !name.is_empty()) {
         let before = found.variables.len();
         found.variables.retain(|known, _| known.as_str() != name);
-        if found.variables.len() == before && !found.reserved.remove(name) {
+        if found.variables.len() == before && found.reserved.remove(name).is_none() {
             let known = found.variables.keys().map(|known| known.as_str());
             let meant = nearest(name, known);
             let meant =
@@ -56,7 +56,7 @@ pub(super) fn read(
             return Err(CommandError::new(code::USAGE, doing, why));
         }
     }
-    for name in &found.reserved {
+    for name in found.reserved.keys() {
         let notice = format!("left out `{name}`, because Paasmaker sets it");
         connection.progress.line(&notice);
     }

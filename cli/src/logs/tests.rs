@@ -40,6 +40,7 @@ fn version(number: u64, state: VersionState, instances: &[u64]) -> VersionView {
         instance_types: vec![InstanceTypeView {
             image: None,
             interpolates: false,
+            auto_update: false,
             port: None,
             name: "web".parse().unwrap(),
             quantity: 1,

@@ -408,6 +408,9 @@ pub struct InstanceTypeView {
     /// True if its variables refer to settings, as those of a compose file do.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub interpolates: bool,
+    /// True if newer images are deployed automatically.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub auto_update: bool,
     /// The port on which it listens in its own network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port: Option<u16>,

@@ -7,6 +7,8 @@ mod mounts;
 mod service;
 mod variables;
 
+use std::rc::Rc;
+
 use super::Source;
 use super::database::Database;
 use super::docker::{USUAL_PORT, with_port};
@@ -50,25 +52,32 @@ const NEEDLESS: [&str; 17] = [
     "platform",
 ];
 
+/// The name of the project's compose file, and its content or the place and reason why it cannot be read.
+fn load(source: &Source<'_>) -> Option<(&'static str, Result<Rc<Node>, String>)> {
+    let (file, text) = FILES
+        .iter()
+        .find_map(|file| Some((*file, source.text(file)?)))?;
+    let root = foreign(&text).map_err(|fault| format!("{file}:{}: {}", fault.line, fault.message));
+    Some((file, root.map(|(root, _)| root)))
+}
+
+/// The first version of the format had the services at the top level.
+fn services_of(root: &Node) -> &[Entry] {
+    root.get("services").unwrap_or(root).entries()
+}
+
 /// Adds the content of the file, if it exists. The command of a `Dockerfile` has already been added.
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
-    let Some((file, text)) = FILES
-        .iter()
-        .find_map(|file| Some((*file, source.text(file)?)))
-    else {
-        return;
-    };
-    let root = match foreign(&text) {
-        Ok((root, _)) => root,
-        Err(fault) => {
-            let why = format!("{file}:{}: {}", fault.line, fault.message);
+    let (file, root) = match load(source) {
+        Some((file, Ok(root))) => (file, root),
+        Some((_, Err(why))) => {
             draft.warn(format!("{why}, so the file is left out"));
             draft.waiting = Some((Vec::new(), why));
             return;
         }
+        None => return,
     };
-    // The first version of the format had the services at the top level.
-    let services = root.get("services").unwrap_or(&root).entries();
+    let services = services_of(&root);
     add_images(source, (file, services), draft);
     let image = draft
         .processes
@@ -111,18 +120,11 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
 
 /// Adds only the databases of the file, if it exists.
 pub(super) fn add_databases(source: &Source<'_>, draft: &mut Draft) {
-    let Some((file, text)) = FILES
-        .iter()
-        .find_map(|file| Some((*file, source.text(file)?)))
-    else {
+    let Some((file, root)) = load(source) else {
         return;
     };
-    if let Ok((root, _)) = foreign(&text) {
-        add_images(
-            source,
-            (file, root.get("services").unwrap_or(&root).entries()),
-            draft,
-        );
+    if let Ok(root) = root {
+        add_images(source, (file, services_of(&root)), draft);
     }
     draft.notice(format!(
         "only the databases of {file} are used: `pm deploy --compose` runs all of its services"

@@ -30,6 +30,8 @@ mod manifest_schema;
 #[cfg(test)]
 mod manifest_values;
 #[cfg(test)]
+mod project_containers;
+#[cfg(test)]
 mod project_databases;
 #[cfg(test)]
 mod project_languages;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::runtimes::RuntimeView;
 use common::manifest;
-use common::project::{DetectedProject, Source, Unknown, recognise};
+use common::project::{Approach, DetectedProject, Source, Unknown, recognise};
 
 pub(crate) fn taken(files: &[(&str, &str)]) -> Result<DetectedProject, Unknown> {
     taken_on(files, &[])
@@ -14,6 +14,14 @@ pub(crate) fn taken_on(
     files: &[(&str, &str)],
     runtimes: &[RuntimeView],
 ) -> Result<DetectedProject, Unknown> {
+    taken_as(files, runtimes, Approach::Language)
+}
+
+pub(crate) fn taken_as(
+    files: &[(&str, &str)],
+    runtimes: &[RuntimeView],
+    approach: Approach,
+) -> Result<DetectedProject, Unknown> {
     let texts: BTreeMap<&str, &str> = files.iter().copied().collect();
     let paths: BTreeSet<String> = texts.keys().map(|path| (*path).to_owned()).collect();
     let read = |path: &str| texts.get(path).map(|text| (*text).to_owned());
@@ -21,8 +29,14 @@ pub(crate) fn taken_on(
         paths: &paths,
         read: &read,
         runtimes,
-        parse_variables: |_| Ok(BTreeMap::new()),
-        approach: common::project::Approach::Language,
+        has_entries: &|path| paths.iter().any(|one| one.starts_with(&format!("{path}/"))),
+        parse_variables: |text| {
+            let pairs = text.lines().filter_map(|line| line.split_once('='));
+            Ok(pairs
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect())
+        },
+        approach,
     };
     recognise("My shop!", &source)
 }

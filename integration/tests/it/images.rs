@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result};
 use integration::{DevProcess, PmOutput, eventually};
 
 use self::registry::Registry;
+use crate::sources::{commit, git};
 
 /// Starts as root, gives its volume to another user, and serves it on port 80 as that user.
 const SITE: &str = "FROM library/busybox:1
@@ -165,7 +166,7 @@ async fn images_on_the_same_port_see_nothing_of_each_other_and_outlive_the_agent
     };
     registry.push("acme/site:1", SITE).await?;
     registry.push("acme/bare:1", BARE).await?;
-    pm(&dev, "deploy acme/site:1").await?;
+    pm(&dev, "deploy acme/site:1 --auto-update").await?;
     pm(&dev, "deploy acme/bare:1").await?;
     let neighbor = dev
         .instances("bare")
@@ -195,6 +196,9 @@ async fn images_on_the_same_port_see_nothing_of_each_other_and_outlive_the_agent
     dev.kill().await?;
     let mut direct = integration::Connection::open(([127, 0, 0, 1], neighbor).into()).await?;
     assert_eq!(direct.get("bare", "/").await?.text(), BARE);
+    registry
+        .push("acme/site:1", &format!("{SITE}ENV STEP=2\n"))
+        .await?;
     dev.spawn()?;
     dev.ready().await?;
     eventually("the router has its routes again", || async {
@@ -202,6 +206,11 @@ async fn images_on_the_same_port_see_nothing_of_each_other_and_outlive_the_agent
             .await
             .ok()
             .filter(|text| text == "first\n")
+    })
+    .await?;
+    // A new leader does the daily check first.
+    eventually("the newer image is deployed", || async {
+        (dev.application("site").await.ok()?.current?.0 == 2).then_some(())
     })
     .await?;
     dev.passed();
@@ -234,6 +243,44 @@ CMD ["httpd", "-f", "-p", "8000", "-h", "/srv"]
     deploy(&dev, "built", &files).await?.success()?;
 
     assert_eq!(page(&dev, "built").await?, "me 64 used\n");
+    dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_pushed_divio_project_is_built_and_migrated_and_listens_on_port_80() -> Result<()> {
+    let Some((dev, _registry)) = cluster().await? else {
+        return Ok(());
+    };
+    let project = dev.directory().join("divio");
+    fs::create_dir_all(project.join(".divio"))?;
+    fs::write(project.join(".divio/config.json"), "{}")?;
+    fs::write(
+        project.join("Procfile"),
+        "web: start web\nmigrate: echo migrated > /srv/index.html\n",
+    )?;
+    fs::write(
+        project.join("Dockerfile"),
+        "FROM busybox:1\nVOLUME /srv\nCMD httpd -f -h /srv\n",
+    )?;
+    git(&project, &["init", "--quiet", "--initial-branch", "main"]).await?;
+    commit(&project, "Start").await?;
+    let token: serde_json::Value =
+        serde_json::from_str(&pm(&dev, "token create ci --format json").await?)?;
+    let token = token["token"].as_str().context("it has a token")?;
+    let api = dev.api()?.trim_start_matches("http://");
+
+    git(
+        &project,
+        &[
+            "push",
+            &format!("http://ci:{token}@{api}/git/default/divio.git"),
+            "main",
+        ],
+    )
+    .await?;
+
+    assert_eq!(page(&dev, "divio").await?, "migrated\n");
     dev.passed();
     Ok(())
 }

@@ -3,11 +3,14 @@
 //! Where they differ, a `#` starts a comment only after a space, quoted values may span lines, and `${NAME}` is
 //! replaced if the file has set it above.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use common::manifest::{is_reserved_variable, variable_name};
 use common::settings::VariableName;
 use serde_json::Value;
+
+/// The longest invalid name that a message repeats.
+const SHOWN_NAME_MAX_BYTES: usize = 24;
 
 /// The contents of a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,7 +18,7 @@ pub struct Dotenv {
     /// The variables and their values.
     pub variables: BTreeMap<VariableName, String>,
     /// Variables that were skipped because Paasmaker sets them itself.
-    pub reserved: BTreeSet<String>,
+    pub reserved: BTreeMap<String, String>,
 }
 
 /// A line that cannot be parsed.
@@ -47,7 +50,7 @@ pub fn parse(text: &str) -> Result<Dotenv, DotenvError> {
         if let Ok(name) = name.parse() {
             found.variables.insert(name, value);
         } else {
-            found.reserved.insert(name);
+            found.reserved.insert(name, value);
         }
     }
     Ok(found)
@@ -56,6 +59,10 @@ pub fn parse(text: &str) -> Result<Dotenv, DotenvError> {
 fn check_name(name: &str, line: usize) -> Result<(), DotenvError> {
     let reason = match variable_name(name) {
         Err(_) if name.is_empty() => "has no name before the value".to_owned(),
+        // This may be the next line of a key that lacks its quotes, which must not be printed.
+        Err(_) if name.contains(['+', '/']) || name.len() > SHOWN_NAME_MAX_BYTES => {
+            "has no variable name before the `=`".to_owned()
+        }
         Err(reason) if !is_reserved_variable(name) => format!("sets `{name}`, which {reason}"),
         Ok(()) | Err(_) => return Ok(()),
     };
@@ -308,10 +315,7 @@ mod tests {
     fn variables_of_the_platform_are_left_out_by_name() {
         let found = parse("PORT=80\nPM_NODE=1\nA=1").unwrap();
 
-        assert_eq!(
-            found.reserved,
-            ["PM_NODE", "PORT"].map(str::to_owned).into()
-        );
+        assert_eq!(Vec::from_iter(found.reserved.keys()), ["PM_NODE", "PORT"]);
         assert_eq!(found.variables.len(), 1);
     }
 

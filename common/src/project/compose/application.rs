@@ -6,19 +6,16 @@ use super::super::draft::{Draft, Process, label};
 use super::super::{Source, Unknown, check_names};
 use super::service::Service;
 use super::variables::Variables;
-use super::{FILES, databases};
+use super::{databases, load, services_of};
 use crate::image::is_http_port;
-use crate::manifest::foreign;
+
 use crate::manifest::tree::Node;
 
 /// The draft for the compose file of a project.
 pub(in super::super) fn draft(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
-    let (file, text) = FILES
-        .iter()
-        .find_map(|file| Some((*file, source.text(file)?)))
-        .unwrap_or_default();
-    let (root, _) = foreign(&text)
-        .map_err(|fault| Unknown(format!("{file}:{}: {}", fault.line, fault.message)))?;
+    let (file, root) =
+        load(source).ok_or_else(|| Unknown("there is no compose file".to_owned()))?;
+    let root = root.map_err(Unknown)?;
     if let Some(entry) = root.entry("include") {
         return Err(Unknown(format!(
             "{file}:{}: `include` is not supported: {MERGE}",
@@ -28,8 +25,7 @@ pub(in super::super) fn draft(name: &str, source: &Source<'_>) -> Result<Draft, 
     let mut draft = Draft::new(name);
     let variables = Variables::read(source)?;
     let mut services = Vec::new();
-    // The first version of the format had the services at the top level.
-    for entry in root.get("services").unwrap_or(&root).entries() {
+    for entry in services_of(&root) {
         let service = Service::read((file, entry), source, &variables)?;
         if service
             .node
@@ -47,11 +43,14 @@ pub(in super::super) fn draft(name: &str, source: &Source<'_>) -> Result<Draft, 
     let (servers, services): (Vec<_>, Vec<_>) = services
         .into_iter()
         .partition(|one| databases::plugin(one).is_some());
-    databases::add(&servers, &services, &mut draft);
+    databases::add(&servers, &services, &mut draft)?;
     for service in &services {
         let mut process = service.process(&root, &mut draft)?;
         connect(service, &services, &mut process, &mut draft)?;
         draft.processes.push(process);
+    }
+    for service in &services {
+        service.shield_variables(&mut draft);
     }
     if draft.processes.is_empty() {
         return Err(Unknown(format!(
@@ -104,7 +103,7 @@ fn connect(
         .iter()
         .copied()
         .min_by_key(|port| (!is_http_port(*port), *port != 80))
-        .filter(|port| is_http_port(*port));
+        .filter(|port| is_http_port(*port) && may_be_public(service, all));
     let mentions: Vec<Option<u16>> = others().flat_map(|other| other.mentions(service)).collect();
     let port = public.or_else(|| {
         mentions
@@ -132,7 +131,7 @@ fn connect(
     }
     for other in published.iter().filter(|other| Some(**other) != public) {
         draft.notice(format!(
-            "{}: port {other} of `{}` is not reachable from outside: each type has one port, and routers only pass on HTTP",
+            "{}: port {other} of `{}` is not reachable from outside: each type has one public port, which serves HTTP and is not only for 127.0.0.1",
             service.why, service.name
         ));
     }
@@ -151,6 +150,22 @@ fn connect(
             .extend((!names.is_empty()).then(|| (key, json!(names))));
     }
     Ok(())
+}
+
+/// False for a service that publishes its ports only to the machine, such as a search server or an administration tool.
+/// If no service publishes more, they were behind a proxy, and the first one that no other waits for is the site.
+fn may_be_public(service: &Service<'_>, all: &[Service<'_>]) -> bool {
+    let sites = || {
+        all.iter()
+            .filter(|one| one.ports("ports").into_iter().any(is_http_port))
+    };
+    let is_needed =
+        |one: &Service<'_>| sites().any(|other| other.condition_for(one.name).is_some());
+    !service.is_local()
+        || sites().all(Service::is_local)
+            && sites()
+                .find(|one| !is_needed(one))
+                .is_some_and(|first| first.name == service.name)
 }
 
 /// The texts of a list, the keys of a mapping, or a single text.

@@ -1,5 +1,8 @@
 //! Replaces the database servers of a compose file with services of the cluster, which have other credentials.
 
+use std::collections::BTreeSet;
+
+use super::super::Unknown;
 use super::super::database::{Database, PARTS};
 use super::super::draft::Draft;
 use super::service::Service;
@@ -12,8 +15,8 @@ const PUBLISHERS: [&str; 4] = ["", "library", "bitnami", "valkey"];
 const OF_SQL: [&str; 6] = ["DB", "DATABASE", "POSTGRES", "PG", "SQL", "MARIA"];
 
 /// … unless they have one of these.
-const OF_OTHERS: [&str; 9] = [
-    "ROOT", "REDIS", "MONGO", "INFLUX", "LDAP", "SMTP", "TEST", "HOST", "TABLE",
+const OF_OTHERS: [&str; 10] = [
+    "ROOT", "PGADMIN", "REDIS", "MONGO", "INFLUX", "LDAP", "SMTP", "TEST", "HOST", "TABLE",
 ];
 
 /// The endings of the variables that are set even if the file leaves them to their defaults.
@@ -36,7 +39,11 @@ pub(super) fn plugin(service: &Service<'_>) -> Option<&'static str> {
 }
 
 /// Adds the `servers`, each with the variables by which the other services find it.
-pub(super) fn add(servers: &[Service<'_>], users: &[Service<'_>], draft: &mut Draft) {
+pub(super) fn add(
+    servers: &[Service<'_>],
+    users: &[Service<'_>],
+    draft: &mut Draft,
+) -> Result<(), Unknown> {
     let has_one_for_sql = servers
         .iter()
         .filter(|one| plugin(one) != Some(REDIS))
@@ -63,6 +70,7 @@ pub(super) fn add(servers: &[Service<'_>], users: &[Service<'_>], draft: &mut Dr
             }
         }
         add_implied(&mut database);
+        check_addresses(&database, server, users, draft)?;
         let (name, why) = (server.name, &server.why);
         if !database
             .env
@@ -81,6 +89,55 @@ pub(super) fn add(servers: &[Service<'_>], users: &[Service<'_>], draft: &mut Dr
         }
         draft.databases.push(database);
     }
+    Ok(())
+}
+
+/// The variables of a database apply to all types, so none of them may use one for another server.
+fn check_addresses(
+    database: &Database,
+    server: &Service<'_>,
+    users: &[Service<'_>],
+    draft: &mut Draft,
+) -> Result<(), Unknown> {
+    let addresses = database
+        .env
+        .iter()
+        .filter(|(_, template)| template.contains("{hostname}") || *template == "{url}");
+    let mut paths = BTreeSet::new();
+    for (variable, user) in
+        addresses.flat_map(|(variable, _)| users.iter().map(move |user| (variable, user)))
+    {
+        let Some(value) = user.value(variable).filter(|value| !value.is_empty()) else {
+            continue;
+        };
+        let address = value
+            .split_once("://")
+            .map_or(&*value, |(_, rest)| rest)
+            .rsplit('@')
+            .next()
+            .unwrap_or_default();
+        let mut parts = address.split(['/', '?']);
+        let host = parts
+            .next()
+            .and_then(|host| host.split(':').next())
+            .unwrap_or_default()
+            .trim_end_matches('.');
+        if !server
+            .names()
+            .iter()
+            .any(|name| name.eq_ignore_ascii_case(host))
+        {
+            return Err(Unknown(format!(
+                "{}: `{variable}` of `{}` leads to another server than `{}`, but an application has one value for it: deploy that service from a separate compose file",
+                user.why, user.name, server.name
+            )));
+        }
+        paths.extend(parts.next().map(str::to_owned));
+    }
+    if paths.len() > 1 {
+        draft.warn(format!("{}: all URLs of `{}` lead to one database, although they name several: clearing one clears all", server.why, server.name));
+    }
+    Ok(())
 }
 
 /// Takes over variables such as `DB_USER` or `database__connection__password`.

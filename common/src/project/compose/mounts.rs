@@ -6,6 +6,7 @@ use super::super::Unknown;
 use super::super::draft::Draft;
 use super::service::{Service, relative};
 use crate::image::absolute_path;
+use crate::image::interpolation::interpolate;
 use crate::manifest::tree::Node;
 
 /// Files of the machine that only set the time zone.
@@ -62,8 +63,15 @@ impl Mounts {
                     _ => (String::new(), short.clone(), false),
                 };
             let why = format!("{}:{}", service.file, node.place.line);
+            let written = node
+                .get("source")
+                .unwrap_or(node)
+                .text()
+                .unwrap_or_default();
+            let name = volume_name(written)
+                .filter(|_| short.contains(':') || node.get("source").is_some());
             mounts
-                .add(service, (&source, &target, is_read_only), &why, draft)
+                .add(service, (&source, &target, is_read_only, name), &why, draft)
                 .map_err(|reason| Unknown(format!("{why}: {reason}")))?;
         }
         for (key, directory) in [("configs", "/"), ("secrets", "/run/secrets")] {
@@ -76,7 +84,7 @@ impl Mounts {
                 let file = root
                     .get(key)
                     .and_then(|all| relative(&service.filled(all.get(name)?.get("file")?)?));
-                let Some(file) = file.filter(|file| service.source.has(file)) else {
+                let Some(file) = file.filter(|file| service.source.has_anywhere(file)) else {
                     let line = node.place.line;
                     return Err(Unknown(format!(
                         "{}:{line}: `{name}` must be a `file` in the project",
@@ -94,7 +102,7 @@ impl Mounts {
     fn add(
         &mut self,
         service: &Service<'_>,
-        (source, target, is_read_only): (&str, &str, bool),
+        (source, target, is_read_only, name): (&str, &str, bool, Option<String>),
         why: &str,
         draft: &mut Draft,
     ) -> Result<(), String> {
@@ -122,15 +130,13 @@ impl Mounts {
             absolute_path(target).ok_or_else(|| format!("`{target}` is not an absolute path"))?;
         let is_path = source.starts_with(['.', '/', '~']);
         let own = relative(source).filter(|_| is_path);
-        let is_file = own.as_ref().is_some_and(|path| service.source.has(path));
-        let has_files = own.as_ref().is_some_and(|path| {
-            path == "."
-                || service
-                    .source
-                    .paths
-                    .iter()
-                    .any(|one| Path::new(one).starts_with(path))
-        });
+        let is_file = own
+            .as_ref()
+            .is_some_and(|path| service.source.has_anywhere(path));
+        let has_files = is_file
+            || own
+                .as_ref()
+                .is_some_and(|path| path == "." || (service.source.has_entries)(path));
         if let Some(path) = own.as_ref().filter(|_| has_files) {
             self.files.push(format!("{path}:{target}"));
             if is_file && !is_read_only {
@@ -139,7 +145,7 @@ impl Mounts {
             if is_file || is_read_only || path == "." {
                 return Ok(());
             }
-            draft.notice(format!("{why}: {target} persists, and starts with the files in {path}; add `:ro` to deploy them each time"));
+            draft.notice(format!("{why}: {target} persists, and starts with the files in {path}, unless .gitignore names them; add `:ro` to deploy them each time"));
         } else if is_path
             && Path::new(source).extension().is_some_and(|end| end != "d")
             && Path::new(&target).extension().is_some()
@@ -152,19 +158,29 @@ impl Mounts {
                 "{why}: {source} of the machine is not used: {target} is a new volume"
             ));
         }
-        // Services that mount the same path of the machine share their volume.
-        let name = source
-            .trim_start_matches(|first: char| !first.is_ascii_alphanumeric())
-            .trim_end_matches('/');
-        let name = name.replace(
-            |one: char| !one.is_ascii_alphanumeric() && !"-_.".contains(one),
-            "+",
-        );
-        self.volumes.push(match (name.is_empty(), is_path) {
-            (true, _) => target,
-            (false, true) => format!("path+{name}:{target}"),
-            (false, false) => format!("{name}:{target}"),
-        });
+        self.volumes
+            .push(name.map_or_else(|| target.clone(), |name| format!("{name}:{target}")));
         Ok(())
     }
+}
+
+/// The name of the volume for a mount as it is written; none if it has no source. Services that mount the same path of
+/// the machine share their volume. The values of variables do not count, because a `git push` has no `.env`.
+fn volume_name(written: &str) -> Option<String> {
+    let named = interpolate(written, &|name| {
+        Some(if name == "PWD" {
+            ".".to_owned()
+        } else {
+            format!("variable+{name}")
+        })
+    });
+    let source = named.text.split(':').next()?.trim_end_matches('/');
+    let name = source.trim_start_matches("./").replace(
+        |one: char| !one.is_ascii_alphanumeric() && !"-_.".contains(one),
+        "+",
+    );
+    if source.starts_with(['.', '/', '~']) {
+        return Some(format!("path+{name}"));
+    }
+    Some(name).filter(|name| !name.is_empty())
 }

@@ -228,6 +228,18 @@ impl<'a> Service<'a> {
             .collect()
     }
 
+    /// True if all its ports are published on the loopback interface.
+    pub(super) fn is_local(&self) -> bool {
+        self.items("ports").all(|node| {
+            let text = self
+                .filled(node.get("host_ip").unwrap_or(node))
+                .unwrap_or_default();
+            ["127.", "localhost", "[::1]", "::1"]
+                .iter()
+                .any(|start| text.starts_with(start))
+        })
+    }
+
     /// True if labels or variables tell a proxy to send requests to it.
     pub(super) fn has_proxy_labels(&self) -> bool {
         let labels = names_in(self.node.get("labels"));
@@ -340,6 +352,7 @@ impl<'a> Service<'a> {
     fn check_keys(&self, draft: &mut Draft) -> Result<(), Unknown> {
         for Entry { key, place, value } in self.node.entries() {
             let why = format!("{}:{}: `{key}` of `{}`", self.file, place.line, self.name);
+            self.variables.check((key, value), &why, draft)?;
             let is_off = matches!(
                 self.filled(value).as_deref(),
                 Some("false" | "bridge" | "private")
@@ -468,6 +481,24 @@ impl<'a> Service<'a> {
         draft.settings.values.retain(|(_, name), _| is_own(name));
         for path in &self.missing_files {
             draft.warn(format!("{}: the source has no {path}: `pm env import APP {path} --type {}` sets its variables", self.why, process.name));
+        }
+    }
+
+    /// Keeps its own value of a variable that has the name of a setting from `.env`, which would replace it.
+    pub(super) fn shield_variables(&self, draft: &mut Draft) {
+        for (name, template) in &self.templates {
+            let own = Secret::new(self.variables.fill(template).text);
+            if draft
+                .settings
+                .values
+                .get(&(None, name.clone()))
+                .is_some_and(|shared| *shared != own)
+            {
+                draft
+                    .settings
+                    .values
+                    .insert((Some(label(self.name)), name.clone()), own);
+            }
         }
     }
 }

@@ -3,12 +3,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::super::draft::Draft;
 use super::super::{Source, Unknown};
 use crate::image::interpolation::{Interpolated, interpolate};
-use crate::secret::Secret;
+use crate::manifest::is_reserved_variable;
+use crate::manifest::tree::Node;
+use crate::secret::{Secret, names_a_secret};
 
 /// The file with the values for `${NAME}`.
 const FILE: &str = ".env";
+
+/// The keys of a service whose values are written to the manifest, with the values of their references.
+const COPIED: [&str; 6] = [
+    "build",
+    "command",
+    "entrypoint",
+    "healthcheck",
+    "volumes",
+    "working_dir",
+];
 
 /// The settings that a compose file needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,7 +45,49 @@ impl Variables {
 
     /// Replaces the references in a text.
     pub(super) fn fill(&self, template: &str) -> Interpolated {
-        interpolate(template, &|name| self.0.get(name).cloned())
+        interpolate(template, &|name| {
+            self.0
+                .get(name)
+                .cloned()
+                .or_else(|| (name == "PWD").then(|| ".".to_owned()))
+        })
+    }
+
+    /// Checks the references in the value of a service's key, which are replaced once and written to the manifest.
+    pub(super) fn check(
+        &self,
+        (key, node): (&str, &Node),
+        why: &str,
+        draft: &mut Draft,
+    ) -> Result<(), Unknown> {
+        if !COPIED.contains(&key) {
+            return Ok(());
+        }
+        let filled = self.fill(node.text().unwrap_or_default());
+        if let Some(name) = filled.required.first() {
+            return Err(Unknown(format!(
+                "{why} requires `{name}`: set it in {FILE}"
+            )));
+        }
+        if let Some(name) = filled
+            .used
+            .iter()
+            .find(|name| names_a_secret(name) && self.0.contains_key(*name))
+        {
+            return Err(Unknown(format!(
+                "{why} would show the secret `{name}` to everyone who sees the application: pass it under `environment` and write `$${name}` in a shell's command, or mount it as a secret in a Dockerfile"
+            )));
+        }
+        for name in filled.missing {
+            draft.warn(format!(
+                "{why} uses `{name}`, which {FILE} does not set, so it is empty"
+            ));
+        }
+        let mut inner = node
+            .items()
+            .iter()
+            .chain(node.entries().iter().map(|entry| &entry.value));
+        inner.try_for_each(|inner| self.check((key, inner), why, draft))
     }
 
     /// Records the settings that a variable of the manifest refers to.
@@ -41,6 +96,7 @@ impl Variables {
         for (name, value) in filled
             .used
             .iter()
+            .filter(|name| !is_reserved_variable(name))
             .filter_map(|name| self.0.get_key_value(name))
         {
             settings
@@ -57,8 +113,7 @@ pub(super) fn read_file(
     source: &Source<'_>,
     path: &str,
 ) -> Result<Option<BTreeMap<String, String>>, Unknown> {
-    let parsed = source
-        .text(path)
+    let parsed = (source.read)(path)
         .map(|text| (source.parse_variables)(&text))
         .transpose();
     parsed.map_err(|why| Unknown(format!("could not read {path}: {why}")))

@@ -117,6 +117,7 @@ impl State {
             name: spec.name.clone(),
             image: spec.runtime.image().map(|image| image.source.to_string()),
             interpolates: spec.runtime.image().is_some_and(|image| image.interpolates),
+            auto_update: spec.runtime.image().is_some_and(|image| image.is_updated),
             port: spec.sandbox.port,
             quantity: version.quantity(&spec.name),
             hostnames: spec.hostnames.clone(),

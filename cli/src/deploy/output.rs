@@ -1,0 +1,54 @@
+//! The result of `pm deploy`, for programs and for people.
+
+use common::id::{ApplicationName, JobId, VersionNumber};
+use common::manifest::Notice;
+use common::revision::Revision;
+use serde::Serialize;
+
+/// The result of `pm deploy`.
+#[derive(Debug, Serialize)]
+pub(crate) struct DeployOutput {
+    pub(crate) application: ApplicationName,
+    pub(crate) version: VersionNumber,
+    /// The job that deployed it; `None` if nothing had changed.
+    pub(crate) job: Option<JobId>,
+    /// False if `--detach` skipped the wait for the end.
+    pub(crate) is_finished: bool,
+    /// The URLs of the application.
+    pub(crate) urls: Vec<String>,
+    /// The parts of the manifest that have no effect yet.
+    pub(crate) notices: Vec<Notice>,
+    /// What the package lacks, and what it may contain by mistake.
+    pub(crate) package_notices: Vec<String>,
+    /// The commit that was already current; `None` if something was deployed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unchanged: Option<Revision>,
+}
+
+pub(super) fn human(deployed: &DeployOutput) -> String {
+    let DeployOutput {
+        application,
+        version,
+        job,
+        ..
+    } = deployed;
+    if let Some(revision) = &deployed.unchanged {
+        return format!(
+            "Nothing has changed: version {version} already is commit {revision}. `pm restart` replaces its processes, and `pm deploy --rebuild {application}` builds it again."
+        );
+    }
+    if job.is_none() {
+        return format!("Nothing has changed: version {version} has the same files.");
+    }
+    if let Some(job) = job.filter(|_| !deployed.is_finished) {
+        return format!(
+            "Job {job} is deploying version {version} of `{application}`; `pm job follow {job}` shows its progress."
+        );
+    }
+    let mut text = format!("Deployed version {version} of `{application}`.\n");
+    for url in &deployed.urls {
+        text.push_str(url);
+        text.push('\n');
+    }
+    text
+}
