@@ -266,7 +266,8 @@ impl NamespaceCluster {
     }
 
     /// The data directory as the machine's agent sees it, which may be on a separate disk.
-    fn data_as_seen(&self, machine: u8) -> PathBuf {
+    #[must_use]
+    pub fn data_as_seen(&self, machine: u8) -> PathBuf {
         let data = self.data(machine);
         let process = self.agent_pid(machine);
         process.map_or_else(|_| data.clone(), |process| seen_by(process, &data))

@@ -362,11 +362,13 @@ impl Network {
     ) -> Command {
         let nothing = Path::new("");
         let (image, directory) = disk.map_or((nothing, nothing), Disk::mount);
+        // This mount identifies a process of the machine that has entered a network of its own.
+        let mark = format!("mount -t tmpfs {} {LOCKS}", self.namespace(machine));
         let mut command = Command::new("nsenter");
         command
             .arg(format!("--net={NAMESPACES}/{}", self.namespace(machine)))
             .args(["unshare", "--mount", "--propagation", "private"])
-            .args(["sh", "-c", WITH_BOOT_ID])
+            .args(["sh", "-c", &format!("{mark} || exit\n{WITH_BOOT_ID}")])
             .args([boot_id, image, directory, program]);
         command
     }

@@ -1,5 +1,6 @@
 //! Signals the processes of a network namespace, and never another process that has reused an ID.
 
+use std::collections::BTreeSet;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -54,18 +55,30 @@ impl ProcessHandle {
     }
 }
 
-/// The processes of a namespace.
+/// The processes of a namespace, and of the networks that they have created.
 pub(super) fn of(namespace: &str) -> Result<Vec<ProcessHandle>> {
-    let wanted = inode(&Path::new(NAMESPACES).join(namespace))
+    let own = inode(&Path::new(NAMESPACES).join(namespace))
         .with_context(|| format!("looking at the namespace {namespace}"))?;
-    let mut found = Vec::new();
+    let mut all = Vec::new();
     for entry in std::fs::read_dir("/proc").context("reading /proc")? {
         let name = entry.context("reading /proc")?.file_name();
-        let Some(id) = name.to_str().and_then(|name| name.parse::<i32>().ok()) else {
-            continue;
-        };
-        let of_process = Path::new("/proc").join(&name).join("ns/net");
-        if inode(&of_process).ok() != Some(wanted) {
+        let id = name.to_str().and_then(|name| name.parse::<i32>().ok());
+        all.extend(id.and_then(|id| Some((id, network_of(id)?))));
+    }
+    let mark = format!(" - tmpfs {namespace} ");
+    let is_marked = |id| {
+        std::fs::read_to_string(format!("/proc/{id}/mountinfo"))
+            .is_ok_and(|mounts| mounts.contains(&mark))
+    };
+    let wanted: BTreeSet<u64> = all
+        .iter()
+        .filter(|(id, network)| *network == own || is_marked(*id))
+        .map(|(_, network)| *network)
+        .filter(|network| Some(*network) != inode(Path::new("/proc/self/ns/net")).ok())
+        .collect();
+    let mut found = Vec::new();
+    for (id, network) in all {
+        if !wanted.contains(&network) {
             continue;
         }
         let Some(pid) = Pid::from_raw(id) else {
@@ -75,7 +88,7 @@ pub(super) fn of(namespace: &str) -> Result<Vec<ProcessHandle>> {
             continue;
         };
         // Check again now that the handle is open: the ID may have been reused before.
-        if inode(&of_process).ok() == Some(wanted) {
+        if network_of(id) == Some(network) {
             let id = id.unsigned_abs();
             found.push(ProcessHandle { id, handle });
         }
@@ -99,6 +112,10 @@ pub(super) fn end_all(namespaces: &[String]) -> Result<()> {
         std::thread::yield_now();
     }
     bail!("processes of {} do not end", namespaces.join(", "))
+}
+
+fn network_of(process: i32) -> Option<u64> {
+    inode(Path::new(&format!("/proc/{process}/ns/net"))).ok()
 }
 
 fn inode(path: &Path) -> std::io::Result<u64> {

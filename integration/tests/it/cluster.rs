@@ -57,16 +57,16 @@ fn servers(quantity: u32) -> Result<TestApp> {
     Ok(application)
 }
 
-/// Waits until a machine has a package where a power cut cannot take it: one of a moment ago is not trusted after that.
+/// Waits until a machine has flushed its packages. After a power cut, it does not trust the others.
 async fn package_is_on_disk(cluster: &NamespaceCluster, machine: u8) -> Result<()> {
-    let packages = cluster.data(machine).join("heart/packages");
+    let packages = cluster.data_as_seen(machine).join("heart/packages");
     eventually("the package is on disk", || async {
-        let mut packages = std::fs::read_dir(&packages).ok()?.flatten();
-        let is_synced = |text: String| text.contains("\"is_synced\":true");
-        packages.find_map(|package| {
-            let about = std::fs::read_to_string(package.path().join("about.json"));
-            about.is_ok_and(is_synced).then_some(())
-        })
+        let packages = std::fs::read_dir(&packages).ok()?.flatten();
+        let records: Vec<_> = packages
+            .filter_map(|package| std::fs::read_to_string(package.path().join("about.json")).ok())
+            .collect();
+        let is_synced = |text: &String| text.contains("\"is_synced\":true");
+        (!records.is_empty() && records.iter().all(is_synced)).then_some(())
     })
     .await
 }

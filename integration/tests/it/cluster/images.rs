@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use integration::{NamespaceCluster, eventually};
 
-use super::THREE;
+use super::{THREE, package_is_on_disk};
 
 const DOCKERFILE: &str = r#"FROM scratch
 COPY busybox /bin/busybox
@@ -55,6 +55,19 @@ async fn move_on(cluster: &NamespaceCluster, service: &str, application: &str) -
     Ok(next)
 }
 
+async fn deploy(cluster: &NamespaceCluster) -> Result<()> {
+    let project = cluster.directory().join("shop");
+    fs::create_dir(&project)?;
+    fs::copy("/bin/busybox", project.join("busybox"))?;
+    fs::write(project.join("Dockerfile"), DOCKERFILE)?;
+    fs::write(project.join("manifest.yml"), MANIFEST)?;
+    cluster
+        .pm(&["deploy", &project.to_string_lossy()])
+        .await?
+        .success()?;
+    Ok(())
+}
+
 #[tokio::test]
 async fn an_image_follows_its_data_and_survives_a_flushed_firewall_and_a_power_cut() -> Result<()> {
     let programs = [
@@ -70,15 +83,7 @@ async fn an_image_follows_its_data_and_survives_a_flushed_firewall_and_a_power_c
     let Some(mut cluster) = NamespaceCluster::start_lifelike(&THREE, 0, 640).await? else {
         return Ok(());
     };
-    let project = cluster.directory().join("shop");
-    fs::create_dir(&project)?;
-    fs::copy("/bin/busybox", project.join("busybox"))?;
-    fs::write(project.join("Dockerfile"), DOCKERFILE)?;
-    fs::write(project.join("manifest.yml"), MANIFEST)?;
-    cluster
-        .pm(&["deploy", &project.to_string_lossy()])
-        .await?
-        .success()?;
+    deploy(&cluster).await?;
     let store = format!(
         "echo stored > /srv/index.html; chown 33:44 /srv/index.html; {}",
         redis("SET word kept")
@@ -126,6 +131,7 @@ async fn an_image_follows_its_data_and_survives_a_flushed_firewall_and_a_power_c
     })
     .await?;
 
+    package_is_on_disk(&cluster, machine).await?;
     // Only the image's machine comes back, so no pacemaker leads.
     cluster.lose_power(&[1, 2, 3]).await?;
     cluster.restore_power(machine)?;
