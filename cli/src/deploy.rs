@@ -62,6 +62,9 @@ pub(crate) struct DeployArguments {
     /// The application's name. A manifest with another name is refused.
     #[arg(long)]
     pub(crate) name: Option<ApplicationName>,
+    /// Deploy under this name, even if the manifest has another.
+    #[arg(long = "as", value_name = "NAME", conflicts_with_all = ["name", "rebuild", "pull"])]
+    pub(crate) alias: Option<ApplicationName>,
     /// The branch or tag of the repository to deploy [default: its main branch].
     #[arg(long)]
     pub(crate) branch: Option<String>,
@@ -146,6 +149,10 @@ pub(crate) async fn run(
     arguments: &DeployArguments,
     global: &GlobalArguments,
 ) -> Result<(), CommandError> {
+    let arguments = &DeployArguments {
+        name: arguments.name.clone().or_else(|| arguments.alias.clone()),
+        ..arguments.clone()
+    };
     if let Some(reference) = image::named(arguments)? {
         return image::run(reference, arguments, global).await;
     }
@@ -428,11 +435,14 @@ async fn see_through(
     (application, started, before): (&ApplicationName, &JobStarted, Option<&ApplicationView>),
     doing: &str,
 ) -> Result<DeployOutput, CommandError> {
-    for notice in started
-        .notices
-        .iter()
-        .filter(|notice| [SERVICES_KEY, common::image::NOTICE_KEY].contains(&notice.path.as_str()))
-    {
+    for notice in started.notices.iter().filter(|notice| {
+        [
+            SERVICES_KEY,
+            common::image::NOTICE_KEY,
+            common::workspace::HOSTNAMES_KEY,
+        ]
+        .contains(&notice.path.as_str())
+    }) {
         connection
             .progress
             .line(&format!("notice: {}", notice.message));

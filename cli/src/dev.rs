@@ -70,6 +70,12 @@ pub(crate) struct DevArguments {
     /// The domain that generated hostnames end with; fixed by the first start in a data directory.
     #[arg(long, value_name = "HOSTNAME", default_value = "localhost")]
     cluster_hostname: String,
+    /// A tag of the machine, for placement and PM_METADATA; may be repeated.
+    #[arg(long = "tag", value_name = "KEY=VALUE", value_delimiter = ',')]
+    tags: Vec<agent::NodeTag>,
+    /// The zone of the machine, for placement.
+    #[arg(long)]
+    zone: Option<String>,
     /// How long the previous version stays warm after a switch, in seconds; fixed by the first start.
     #[arg(long, value_name = "SECONDS", hide = true)]
     watch_window: Option<u64>,
@@ -102,6 +108,26 @@ pub(crate) fn run(arguments: &DevArguments, global: &GlobalArguments) -> Result<
     )
 }
 
+fn settings(arguments: &DevArguments, data: &DataDirectory) -> Settings {
+    Settings {
+        api_port: arguments.api_port,
+        router_port: arguments.router_port,
+        https_port: arguments.tls.then_some(arguments.https_port),
+        ssh_port: arguments.ssh_port,
+        instance_ports: arguments.instance_ports.clone(),
+        cluster_hostname: arguments.cluster_hostname.clone(),
+        watch_window: arguments.watch_window,
+        tags: arguments
+            .tags
+            .iter()
+            .map(|tag| (tag.key.clone(), tag.value.clone()))
+            .collect(),
+        zone: arguments.zone.clone(),
+        sandboxes: NodeSettings::from(arguments.sandboxes.clone())
+            .sandboxes(vec![data.path().to_owned()]),
+    }
+}
+
 async fn foreground(
     arguments: &DevArguments,
     global: &GlobalArguments,
@@ -110,17 +136,7 @@ async fn foreground(
     let mut signals = Signals::listen()?;
     let output = Output::new(global.format);
     let mut roles = Roles::new();
-    let settings = Settings {
-        api_port: arguments.api_port,
-        router_port: arguments.router_port,
-        https_port: arguments.tls.then_some(arguments.https_port),
-        ssh_port: arguments.ssh_port,
-        instance_ports: arguments.instance_ports.clone(),
-        cluster_hostname: arguments.cluster_hostname.clone(),
-        watch_window: arguments.watch_window,
-        sandboxes: NodeSettings::from(arguments.sandboxes.clone())
-            .sandboxes(vec![data.path().to_owned()]),
-    };
+    let settings = settings(arguments, data);
     let started = tokio::select! {
         node = RunningNode::start(&settings, data, &mut roles) => node.map(Ok),
         ending = signals.next() => Ok(Err(ending)),
@@ -379,6 +395,8 @@ mod tests {
             .args(["--exact", "--nocapture"])
             .arg("dev::tests::a_role_that_panics_ends_the_process_within_a_second")
             .env(DATA, directory.path().join("data"))
+            // Resolving a backtrace takes seconds in a debug build.
+            .env("RUST_BACKTRACE", "0")
             .env("XDG_CONFIG_HOME", directory.path())
             .stdout(Stdio::null())
             .stderr(Stdio::piped())

@@ -1,6 +1,7 @@
 //! `pm env`: the variables of an application, separate from its code.
 
 mod file;
+mod pull;
 mod set;
 
 use std::path::PathBuf;
@@ -58,6 +59,8 @@ pub(crate) enum EnvVerb {
         #[command(flatten)]
         target: SettingTarget,
     },
+    /// Write all variables of an application to a file, with secrets, and with tunnels to its databases.
+    Pull(pull::PullArguments),
     /// Print the settings as a `.env` file, without the secrets.
     Export {
         /// The application.
@@ -84,6 +87,7 @@ pub(crate) async fn run(connection: &Connection, verb: &EnvVerb) -> Result<(), C
         }
         EnvVerb::Export { application } => export(connection, application).await,
         EnvVerb::Set(arguments) => set::run(connection, arguments).await,
+        EnvVerb::Pull(arguments) => pull::run(connection, arguments).await,
         EnvVerb::Unset {
             application,
             names,
@@ -182,7 +186,7 @@ async fn change(
         let asked = connection.client.change(&CHANGE, (), &request, Some(&key));
         Ok(asked.await)
     };
-    let asked = in_turn(connection, application, !target.detach, ask).await?;
+    let asked = in_turn(connection, application, ask).await?;
     let changed = asked.map_err(connection.failed(doing.clone()))?;
     let mut place = typed_in(application.as_str(), &connection.workspace);
     if let Some(instance_type) = &target.instance_type {

@@ -131,13 +131,13 @@ async fn list(
         .get(&LIST, (), &filter)
         .await
         .map_err(connection.failed(DOING))?;
-    let names: BTreeMap<ApplicationId, String> = connection
+    let names: BTreeMap<ApplicationId, (String, String)> = connection
         .client
         .applications(None, None)
         .await
         .map_err(connection.failed(DOING))?
         .into_iter()
-        .map(|view| (view.id, view.name))
+        .map(|view| (view.id, (view.name, view.workspace.to_string())))
         .collect();
     connection.output.result(&jobs, |jobs| {
         let rows = jobs.iter().map(|job| row(job, &names));
@@ -151,25 +151,28 @@ async fn list(
                 "CREATED",
                 "TOOK",
                 "BY",
+                "WORKSPACE",
             ],
             rows,
         )
     })
 }
 
-fn row(job: &Job, names: &BTreeMap<ApplicationId, String>) -> Vec<String> {
+fn row(job: &Job, names: &BTreeMap<ApplicationId, (String, String)>) -> Vec<String> {
+    let (name, workspace) = names
+        .get(&job.application)
+        .cloned()
+        .unwrap_or_else(|| (job.application.to_string(), "-".to_owned()));
     vec![
         job.id.to_string(),
         word(&job.kind),
-        names
-            .get(&job.application)
-            .cloned()
-            .unwrap_or_else(|| job.application.to_string()),
+        name,
         job.version_number.to_string(),
         word(&job.state),
         ago(job.created),
         took(job),
         job.by.clone().unwrap_or_else(|| "-".to_owned()),
+        workspace,
     ]
 }
 

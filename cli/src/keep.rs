@@ -78,7 +78,7 @@ async fn change(
         let client = &connection.client;
         Ok(client.change(&CHANGE, view.id, &request, Some(&key)).await)
     };
-    let asked = in_turn(connection, &arguments.application, true, ask).await?;
+    let asked = in_turn(connection, &arguments.application, ask).await?;
     let changed = asked.map_err(connection.failed(doing.clone()))?;
     if view.keep.is_empty() && !arguments.remove {
         let line = format!("notice: from now on, {COST}");

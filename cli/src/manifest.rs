@@ -33,6 +33,29 @@ pub(crate) struct Manifest {
     pub(crate) settings: ComposeSettings,
 }
 
+impl Manifest {
+    /// The same manifest for an application with another name.
+    pub(crate) fn renamed(self, name: &ApplicationName, doing: &str) -> Result<Self, CommandError> {
+        let text = manifest::renamed(&self.text, name).unwrap_or_default();
+        let checked = manifest::parse(&text)
+            .ok()
+            .filter(|checked| checked.spec.application == *name);
+        let checked = checked.ok_or_else(|| {
+            CommandError::new(
+                code::MANIFEST_INVALID,
+                doing,
+                "could not replace the name in the manifest",
+            )
+            .next("write it there without escapes or aliases")
+        })?;
+        Ok(Self {
+            text,
+            checked,
+            ..self
+        })
+    }
+}
+
 /// Reads and checks the manifest at `path`, which is a file or a directory with a `manifest.yml`. `name` is the name
 /// that the application must have, if one was given.
 pub(crate) fn read(
@@ -80,7 +103,7 @@ pub(crate) fn read(
             "{} is the manifest of `{own}`, not of `{name}`",
             path.display()
         );
-        let next = format!("change the `name` in it, or deploy it as `{own}`");
+        let next = format!("change the `name` in it, or run `pm deploy --as {name}`");
         return Err(CommandError::new(code::MANIFEST_INVALID, doing, why).next(next));
     }
     Ok(Manifest {

@@ -1,9 +1,9 @@
 //! `pm promote`: deploys what runs in one workspace to another one.
 
 use clap::Args;
-use common::api::CopyRequest;
 use common::api::applications::COPY;
-use common::id::{ApplicationName, WorkspaceStub};
+use common::api::{CopyRequest, JobStarted};
+use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
 
 use crate::access::GlobalArguments;
 use crate::connection::{Connection, idempotency_key};
@@ -42,15 +42,32 @@ pub(crate) async fn run(
     );
     let request = CopyRequest {
         workspace: arguments.to.clone(),
+        with_settings: false,
     };
+    let started = start(
+        &target,
+        (application.id, &arguments.application),
+        &request,
+        &doing,
+    )
+    .await?;
+    finish(connection, &started, &doing, arguments.detach).await
+}
+
+/// Starts the deployment in the `target` workspace when it is its turn.
+pub(crate) async fn start(
+    target: &Connection,
+    (id, name): (ApplicationId, &ApplicationName),
+    request: &CopyRequest,
+    doing: &str,
+) -> Result<JobStarted, CommandError> {
     let ask = async || {
-        let key = idempotency_key()?;
         Ok(target
             .client
-            .change(&COPY, application.id, &request, Some(&key))
+            .change(&COPY, id, request, Some(&idempotency_key()?))
             .await)
     };
-    let asked = in_turn(&target, &arguments.application, !arguments.detach, ask).await?;
-    let started = asked.map_err(connection.failed(doing.clone()))?;
-    finish(connection, &started, &doing, arguments.detach).await
+    in_turn(target, name, ask)
+        .await?
+        .map_err(target.failed(doing))
 }

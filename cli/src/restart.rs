@@ -35,7 +35,7 @@ pub(crate) async fn run(
             .change(&RESTART, application.id, &(), Some(&key))
             .await)
     };
-    let asked = in_turn(connection, name, !detach, ask).await?;
+    let asked = in_turn(connection, name, ask).await?;
     let started = asked.map_err(connection.failed(doing.clone()))?;
     finish(connection, &started, &doing, detach).await?;
     if !detach {

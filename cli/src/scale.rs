@@ -247,6 +247,7 @@ mod tests {
             unready: None,
             is_overloaded: false,
             is_moving: false,
+            is_asleep: false,
             usage: None,
         };
         let mut web = InstanceTypeView {

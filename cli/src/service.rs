@@ -38,8 +38,9 @@ use crate::run::{attend, terminal};
 
 pub(crate) use self::change::has_final_backup;
 pub(crate) use self::client::run as run_client;
+pub(crate) use self::clone::copy_data;
 pub(crate) use self::transfer::write_out;
-pub(crate) use self::tunnel::explain_forwarding;
+pub(crate) use self::tunnel::{Tunnel, explain_forwarding, output_of};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServiceVerb {

@@ -101,6 +101,8 @@ pub(crate) fn run(mut arguments: Arguments) -> Result<(), CommandError> {
         | Verb::Login(_)
         | Verb::Logout
         | Verb::Init(_)
+        | Verb::New(_)
+        | Verb::Env(crate::env::EnvVerb::Pull(_))
         | Verb::Validate(_)
         | Verb::Git(_)
         | Verb::ManPages(_)

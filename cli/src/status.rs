@@ -61,6 +61,7 @@ pub(crate) async fn run(
             text.push_str(&unreachable_instances(view));
             text.push_str(&failing_crons(view));
             text.push_str(&backups(view));
+            text.push_str(&expiry(view));
         }
         text
     })
@@ -174,6 +175,14 @@ fn killed_processes(view: &ApplicationView) -> String {
         })
     });
     lines.collect()
+}
+
+/// The notice of an application that is about to be deleted.
+fn expiry(view: &ApplicationView) -> String {
+    let (name, typed) = (&view.name, typed_application(view));
+    view.expires.map_or_else(String::new, |time| {
+        format!("{name}: expires, and will be deleted at {time}; `pm restart {typed}` renews it\n")
+    })
 }
 
 /// A line for each cron that keeps failing.
@@ -295,6 +304,7 @@ fn detail(view: &ApplicationView, last_words: &[String]) -> String {
     }
     text.push_str(&failing_crons(view));
     text.push_str(&backups(view));
+    text.push_str(&expiry(view));
     text
 }
 
@@ -346,7 +356,11 @@ fn instance_rows(version: &VersionView) -> impl Iterator<Item = Vec<String>> {
             instance_type.instances.iter().map(move |instance| {
                 let usage = instance.usage.as_ref();
                 let mark = if version.is_current { "*" } else { "" };
-                let mut state = word(&instance.state);
+                let mut state = if instance.is_asleep {
+                    "asleep".to_owned()
+                } else {
+                    word(&instance.state)
+                };
                 let stays_stopped = matches!(
                     instance.state,
                     InstanceState::Registered | InstanceState::Stopped
@@ -400,6 +414,7 @@ mod tests {
             job: None,
             urls: Vec::new(),
             failing_backups: Vec::new(),
+            expires: None,
             failing_crons: vec![FailingCron {
                 cron: "web/clean".to_owned(),
                 failures: 4,

@@ -7,17 +7,17 @@ use crate::connection::Connection;
 use crate::error::CommandError;
 
 /// Requests a change. If another change of the application is in progress, this prints a message, waits for its end,
-/// and tries again. With `waits` unset, the request is refused instead.
+/// and tries again.
 pub(crate) async fn in_turn<T>(
     connection: &Connection,
     name: &ApplicationName,
-    waits: bool,
+
     ask: impl AsyncFn() -> Result<Result<T, Error>, CommandError>,
 ) -> Result<Result<T, Error>, CommandError> {
     loop {
         let answer = ask().await?;
         let is_busy = |error: &Error| error.problem().is_some_and(|one| one.code == "busy");
-        if !waits || !answer.as_ref().is_err_and(is_busy) {
+        if !answer.as_ref().is_err_and(is_busy) {
             return Ok(answer);
         }
         // The job may have ended in the meantime.

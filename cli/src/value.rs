@@ -166,6 +166,13 @@ impl FromStr for Time {
 /// Ten years: nothing here needs to last longer, and sums with it fit everywhere.
 const LONGEST: Duration = Duration::from_secs(3650 * 24 * 3600);
 
+/// Reads `KEY=VALUE`.
+pub(crate) fn pair(text: &str) -> Result<(String, String), String> {
+    let pair = text.split_once('=').filter(|(key, _)| !key.is_empty());
+    pair.map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .ok_or_else(|| format!("`{text}` is not a pair such as KEY=VALUE"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

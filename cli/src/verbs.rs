@@ -16,9 +16,10 @@ use crate::error::CommandError;
 use crate::output::Output;
 use crate::{
     access, agent, audit, cert, cluster, completions, console, cron, delete, deploy, dev, domain,
-    env, git, init, job, keep, log_drain, login, logs, machine, man_pages, node, notify, offer,
-    promote, registry, release, repository, restart, rollback, route, run, runtime, scale, service,
-    status, token, top, up, user, validate, version, what_if, why, workspace,
+    env, git, init, job, keep, log_drain, login, logs, machine, man_pages, new, node, notify,
+    offer, promote, publish, registry, release, repository, restart, rollback, route, run, runtime,
+    scale, service, status, token, top, up, usage, user, validate, version, what_if, why,
+    workspace,
 };
 
 /// Output and exit codes, explained once in `pm --help`.
@@ -100,6 +101,8 @@ pub(crate) enum Verb {
     Login(login::LoginArguments),
     /// Log out of the cluster, and forget it.
     Logout,
+    /// Create a project from a template.
+    New(new::NewArguments),
     /// Write a manifest.yml for a project, based on its files.
     Init(init::InitArguments),
     /// Check a manifest without contacting a cluster.
@@ -110,6 +113,8 @@ pub(crate) enum Verb {
     Status(status::StatusArguments),
     /// Show how busy applications or nodes are, until you press `q` or Ctrl-C.
     Top(top::TopArguments),
+    /// Show the CPU time, memory and disk space that applications have used in a month.
+    Usage(usage::UsageArguments),
     /// Run a one-off command in a new instance of the current release.
     Run(run::RunArguments),
     /// Run a command inside a running instance.
@@ -154,6 +159,8 @@ pub(crate) enum Verb {
     Registry(registry::RegistryVerb),
     /// Deploy what runs in this workspace to another one, without building it again.
     Promote(promote::PromoteArguments),
+    /// Take an application to another workspace, with its settings, data and domains.
+    Publish(publish::PublishArguments),
     /// Delete an application with all its versions.
     ///
     /// Requests in progress are answered first.
@@ -192,7 +199,7 @@ pub(crate) enum Verb {
     Token(token::TokenVerb),
     /// Show who changed what, newest first.
     Audit(audit::AuditArguments),
-    /// Manage workspaces and their limits.
+    /// Manage workspaces, with their variables and limits.
     #[command(subcommand)]
     Workspace(workspace::WorkspaceVerb),
     /// Create a cluster, add machines to it, and show its state.
@@ -226,6 +233,7 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> Result<(), CommandEr
         Verb::Login(verb) => wait(login::run(&verb, global)),
         Verb::Logout => connected(global, &(), async |cluster, ()| login::end(cluster).await),
         Verb::Init(verb) => init::run(&verb, output),
+        Verb::New(verb) => new::run(&verb, output),
         Verb::Validate(verb) => validate::run(&verb, output),
         Verb::Deploy(verb) => wait(deploy::run(&verb, global)),
         Verb::Status(verb) => connected(global, &verb, status::run),
@@ -247,6 +255,8 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> Result<(), CommandEr
         Verb::Repository(verb) => connected(global, &verb, repository::run),
         Verb::Registry(verb) => connected(global, &verb, registry::run),
         Verb::Promote(verb) => wait(promote::run(&verb, global)),
+        Verb::Publish(verb) => wait(publish::run(&verb, global)),
+        Verb::Usage(verb) => connected(global, &verb, usage::run),
         Verb::Delete(verb) => connected(global, &verb, delete::run),
         Verb::Scale(verb) => connected(global, &verb, scale::run),
         Verb::Logs(verb) => connected(global, &verb, logs::run),

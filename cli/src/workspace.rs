@@ -1,18 +1,18 @@
 //! `pm workspace`: manages workspaces and their limits.
 
-use std::collections::BTreeMap;
+mod change;
 
+use agent::NodeTag;
 use clap::{Args, Subcommand};
-use common::api::workspaces::{DELETE, LIMIT, QUOTA, QuotaView};
+use common::api::workspaces::{DELETE, LIMIT, QUOTA, QuotaView, WorkspaceChange};
 use common::api::{CreateWorkspace, NoQuery};
 use common::id::WorkspaceStub;
 use common::manifest::quantity::memory_bytes;
 use common::workspace::WorkspaceLimits;
 use indicatif::BinaryBytes;
-use serde_json::Value;
 
 use crate::connection::{Connection, idempotency_key};
-use crate::error::CommandError;
+use crate::error::{CommandError, code};
 use crate::output::table;
 
 #[derive(Debug, Subcommand)]
@@ -28,8 +28,14 @@ pub(crate) enum WorkspaceVerb {
         name: Option<String>,
         /// A tag that applications see in PM_METADATA; may be repeated.
         #[arg(long = "tag", value_name = "KEY=VALUE")]
-        tags: Vec<Tag>,
+        tags: Vec<NodeTag>,
+        /// Start with the limits, variables and policy of another workspace, or of `free`: three instances, no custom
+        /// domains, sleep after six hours, and deletion after 30 days.
+        #[arg(long, value_name = "WORKSPACE")]
+        like: Option<WorkspaceStub>,
     },
+    /// Change the variables, tags and policy of a workspace, and show them.
+    Set(change::SetArguments),
     /// Delete a workspace that has no applications.
     Delete {
         /// The workspace's stub.
@@ -73,37 +79,16 @@ impl std::str::FromStr for Limit {
     }
 }
 
-/// A tag, written `KEY=VALUE`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Tag {
-    /// Before the first equals sign.
-    key: String,
-    /// After it.
-    value: String,
-}
-
-impl std::str::FromStr for Tag {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text.split_once('=') {
-            Some((key, value)) if !key.is_empty() => Ok(Self {
-                key: key.to_owned(),
-                value: value.to_owned(),
-            }),
-            Some(_) | None => Err(format!(
-                "`{text}` is not a tag: write KEY=VALUE, such as disk=ssd"
-            )),
-        }
-    }
-}
-
 pub(crate) async fn run(connection: &Connection, verb: &WorkspaceVerb) -> Result<(), CommandError> {
     match verb {
         WorkspaceVerb::List => list(connection).await,
-        WorkspaceVerb::Create { stub, name, tags } => {
-            create(connection, stub, name.as_deref(), tags).await
-        }
+        WorkspaceVerb::Create {
+            stub,
+            name,
+            tags,
+            like,
+        } => create(connection, (stub, name.as_deref()), tags, like.as_ref()).await,
+        WorkspaceVerb::Set(arguments) => set(connection, arguments).await,
         WorkspaceVerb::Delete { stub } => delete(connection, stub).await,
         WorkspaceVerb::Limit(arguments) => limit(connection, arguments).await,
     }
@@ -127,17 +112,47 @@ async fn list(connection: &Connection) -> Result<(), CommandError> {
     })
 }
 
+async fn set(
+    connection: &Connection,
+    arguments: &change::SetArguments,
+) -> Result<(), CommandError> {
+    let stub = &arguments.stub;
+    let wanted = arguments.change(&change::find(connection, stub).await?.policy);
+    if wanted != WorkspaceChange::default() {
+        change::send(connection, stub, &wanted).await?;
+        connection
+            .progress
+            .line("Each application gets this with its next deployment or restart.");
+    }
+    connection
+        .output
+        .result(&change::find(connection, stub).await?, change::in_words)
+}
+
 async fn create(
     connection: &Connection,
-    stub: &WorkspaceStub,
-    name: Option<&str>,
-    tags: &[Tag],
+    (stub, name): (&WorkspaceStub, Option<&str>),
+    tags: &[NodeTag],
+    like: Option<&WorkspaceStub>,
 ) -> Result<(), CommandError> {
-    let tags: BTreeMap<String, Value> = tags
+    let tags = tags
         .iter()
-        .map(|tag| (tag.key.clone(), Value::String(tag.value.clone())))
+        .map(|tag| (tag.key.clone(), tag.value.clone()))
         .collect();
-    let workspace = connection
+    let mut model = None;
+    if let Some(like) = like {
+        // Creating is repeatable, but must not let the applications of an existing workspace expire.
+        if change::find(connection, stub).await.is_ok() {
+            let error = CommandError::new(
+                code::FAILED,
+                format!("create workspace `{stub}`"),
+                "it already exists",
+            );
+            return Err(error.next("change it with `pm workspace set` and `pm workspace limit`"));
+        }
+        model = Some(change::like(connection, like).await?);
+    }
+    let mut workspace = connection
         .client
         .create_workspace(
             &CreateWorkspace {
@@ -149,6 +164,15 @@ async fn create(
         )
         .await
         .map_err(connection.failed(format!("create workspace `{stub}`")))?;
+    if let Some((limits, wanted)) = model {
+        let limited = connection
+            .client
+            .change(&LIMIT, stub.clone(), &limits, Some(&idempotency_key()?))
+            .await;
+        limited.map_err(connection.failed(format!("limit the new workspace `{stub}`")))?;
+        change::send(connection, stub, &wanted).await?;
+        workspace = change::find(connection, stub).await?;
+    }
     connection.output.result(&workspace, |workspace| {
         format!(
             "Created workspace `{}`; `pm --workspace {0} deploy DIR` deploys to it.",

@@ -43,6 +43,7 @@ pub mod ssh_keys;
 pub mod statistics;
 pub mod tokens;
 pub mod upgrades;
+pub mod usage;
 pub mod why;
 pub mod workspaces;
 

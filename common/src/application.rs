@@ -4,6 +4,7 @@
 //! checks and includes the defaults, so the core never has to handle missing values.
 
 mod cron;
+mod demand;
 
 use std::collections::BTreeMap;
 
@@ -19,6 +20,8 @@ use crate::secret::Hidden;
 use crate::time::Span;
 
 pub use cron::{CronKey, CronMethod, CronSpec, MissedPolicy, Overlap};
+
+pub use demand::{SLEEP_MIN, ScaleSpec, renewal};
 
 /// The default directory in which processes see the package.
 pub const HOME: &str = "/app";
@@ -143,6 +146,18 @@ pub struct InstanceTypeSpec {
     pub name: InstanceTypeName,
     /// How many instances the manifest asks for.
     pub quantity: u32,
+    /// How the number of instances follows the load.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scale: Option<ScaleSpec>,
+    /// The time without requests after which an instance stops until the next one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sleep: Option<Span>,
+    /// The directory of the package in which its program, crons and one-off commands start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub directory: Option<String>,
+    /// Set for a type that serves the `static` files of another, instead of running its program.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub static_files: Option<StaticFiles>,
     /// How to run an instance.
     pub runtime: RuntimeSpec,
     /// Scripts that run in the instance's directory before each start that the cluster orders, but not when the
@@ -196,11 +211,20 @@ pub struct InstanceTypeSpec {
 }
 
 impl InstanceTypeSpec {
-    /// True if routers send requests to it.
+    /// True if it has hostnames.
     #[must_use]
     pub const fn is_public(&self) -> bool {
-        !self.standalone && !self.sandbox.is_private
+        !self.standalone && !self.sandbox.is_private && self.static_files.is_none()
     }
+}
+
+/// The files that are served next to an instance type.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StaticFiles {
+    /// The type whose hostnames have them.
+    pub of: InstanceTypeName,
+    /// The directory for each beginning of a URL's path, which does not end with a slash.
+    pub directories: BTreeMap<String, String>,
 }
 
 /// The ways in which the sandboxes of a type differ from ordinary ones.

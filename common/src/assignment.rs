@@ -103,6 +103,15 @@ pub struct AssignedInstance {
     /// Scripts that run in its directory before each start that the cluster orders, but not when it restarts in place
     /// after a crash.
     pub startup: Vec<ShellScript>,
+    /// The directory of the package in which its process starts, if not at the top.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub directory: Option<String>,
+    /// The directories to serve instead of running the program, by the beginning of a URL's path.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub static_files: BTreeMap<String, String>,
+    /// The time without requests after which the heart stops it, until a router asks for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sleep: Option<Span>,
     /// The application's variables, overridden by those of the type, and then by settings.
     pub env: BTreeMap<String, String>,
     /// The variables that are secrets. The heart stores them so that others cannot read them, and masks them in the
@@ -317,6 +326,9 @@ pub struct AssignedRun {
     pub instance_type: InstanceTypeName,
     /// The program and its arguments, as a list in JSON. None if the client that waits for the command sends them.
     pub command: Option<Secret>,
+    /// The directory of the package in which it starts, as for an instance.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub directory: Option<String>,
     /// The resources that it may use, as for an instance.
     pub limits: Limits,
 }

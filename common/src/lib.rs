@@ -51,6 +51,7 @@ pub mod secret;
 pub mod settings;
 pub mod shared_directory;
 pub mod statistics;
+pub mod template;
 pub mod text;
 pub mod time;
 pub mod wal_archive;

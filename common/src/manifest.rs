@@ -157,6 +157,22 @@ pub fn is_manifest(bytes: &[u8]) -> bool {
     })
 }
 
+/// A manifest with another name of its application, and all else as it was written. None if it has no name.
+#[must_use]
+pub fn renamed(text: &str, name: &crate::id::ApplicationName) -> Option<String> {
+    let (root, _) = foreign(text).ok()?;
+    let node = root.get("application")?.get("name")?;
+    let [line, column] =
+        [node.place.line, node.place.column].map(|from_one| from_one.saturating_sub(1) as usize);
+    let line_start: usize = text.split_inclusive('\n').take(line).map(str::len).sum();
+    let (offset, _) = text.get(line_start..)?.char_indices().nth(column)?;
+    let (before, rest) = text.split_at_checked(line_start.checked_add(offset)?)?;
+    Some(format!(
+        "{before}{}",
+        rest.replacen(node.text()?, name.as_str(), 1)
+    ))
+}
+
 /// Reads another platform's YAML, with notices about anything unusual.
 ///
 /// # Errors

@@ -50,6 +50,7 @@ use crate::manifest::runtime::IMAGE;
 
 pub use compose::ComposeSettings;
 pub use database::{SERVICE_VARIABLES_MAX_BYTES, SERVICES_MAX};
+pub use thirty::{LINK_MEDIA, MEDIA};
 pub use write::{SERVICES_KEY, without_suggestions};
 
 /// Files that indicate a language which can only be built with a manifest.
@@ -164,6 +165,11 @@ impl Source<'_> {
                 .runtimes
                 .iter()
                 .any(|one| one.plugin == IMAGE && one.version == ability.version())
+    }
+
+    /// True if the cluster supports `directory` and `static`, which came with images, or if it is unknown.
+    fn is_recent(&self) -> bool {
+        self.runtimes.is_empty() || self.runtimes.iter().any(|one| one.plugin == IMAGE)
     }
 
     /// True if a program with a fixed port gets its own network.

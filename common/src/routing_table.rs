@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::application::{HttpsSpec, TimeoutsSpec};
 use crate::id::{
-    ApplicationId, Generation, HostPattern, InstanceId, InstanceTypeName, VersionNumber,
+    ApplicationId, Generation, HostPattern, InstanceId, InstanceTypeName, NodeId, VersionNumber,
 };
+use crate::time::Span;
 
 /// The prefix that turns the cluster's hostname into that of the API.
 pub const API_LABEL: &str = "paasmaker";
@@ -57,6 +58,9 @@ pub struct Route {
     /// How routers make browsers use HTTPS.
     #[serde(default, skip_serializing_if = "HttpsSpec::is_usual")]
     pub https: HttpsSpec,
+    /// Other routes for paths of this hostname, by their beginning, which does not end with a slash.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub paths: BTreeMap<String, Self>,
 }
 
 /// An instance that receives requests.
@@ -72,6 +76,30 @@ pub struct Backend {
     /// accepted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_overloaded: bool,
+    /// Set if it sleeps while it gets no requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sleep: Option<Sleep>,
+}
+
+/// The heart that must be asked to keep an instance awake before the instance gets a request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Sleep {
+    /// The instance's node.
+    pub node: NodeId,
+    /// The URL of that node's API.
+    pub api: String,
+    /// The time without requests after which the instance sleeps.
+    pub after: Span,
+}
+
+/// The route of a heart that starts a sleeping instance, and responds with 204 once it runs.
+pub const WAKE_PATH: &str = "/v1/node/wake/{instance}";
+
+/// True if a URL's path is `prefix`, or below it.
+#[must_use]
+pub fn is_below(path: &str, prefix: &str) -> bool {
+    path.strip_prefix(prefix)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 impl RoutingTable {

@@ -7,9 +7,17 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::id::{WorkspaceId, WorkspaceStub};
+use crate::settings::VariableName;
+use crate::time::Span;
 
 /// The workspace that `pm` uses by default.
 pub const DEFAULT_WORKSPACE: &str = "default";
+
+/// The tag of a pull request's workspace: the application that the pull request changes.
+pub const PREVIEW_OF: &str = "pull_request_of";
+
+/// The path of the notice about hostnames that a workspace does not allow.
+pub const HOSTNAMES_KEY: &str = "hostnames";
 
 /// A group of applications.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -26,6 +34,37 @@ pub struct Workspace {
     /// The limits on what its applications use together.
     #[serde(default, skip_serializing_if = "WorkspaceLimits::are_none")]
     pub limits: WorkspaceLimits,
+    /// Variables for all its applications. They replace those of manifests, and settings replace them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub variables: BTreeMap<VariableName, String>,
+    /// The rules for its applications.
+    #[serde(default, skip_serializing_if = "WorkspacePolicy::is_usual")]
+    pub policy: WorkspacePolicy,
+}
+
+/// The shortest life of an application, so that `30m`, meant as months, deletes nothing.
+pub const EXPIRY_MIN: Span = Span::seconds(24 * 3600);
+
+/// The rules that an administrator sets for the applications of a workspace.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct WorkspacePolicy {
+    /// The tags that nodes must have to run their instances and managed servers.
+    pub node_tags: BTreeMap<String, Value>,
+    /// True if they have only the hostnames that the cluster generates.
+    pub forbids_domains: bool,
+    /// The longest time without requests until their instances sleep.
+    pub sleep: Option<Span>,
+    /// The time after its last release at which an application is deleted.
+    pub expiry: Option<Span>,
+}
+
+impl WorkspacePolicy {
+    /// True if there is no rule. The field is then omitted, so that older programs can read the rest.
+    #[must_use]
+    pub fn is_usual(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// What the applications of a workspace may use together, or what they are using.

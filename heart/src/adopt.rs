@@ -150,7 +150,7 @@ fn adopt_instance(
         }
         EarlierRun::Ended => {
             let end = End::read(&directory.run());
-            entry.needs_startup |= end.was_asked;
+            entry.needs_startup |= end.was_asked && !entry.is_asleep;
             (Condition::Idle, unwatched(end, &entry))
         }
         EarlierRun::Nothing => (Condition::Idle, None),

@@ -357,7 +357,11 @@ impl Shared {
             arguments: Vec::new(),
             instance: NO_INSTANCE,
             run_directory: directory.run(),
-            directory: places.home,
+            directory: assigned
+                .run
+                .iter()
+                .flat_map(|run| &run.directory)
+                .fold(places.home, |home, below| home.join(below)),
             environment,
             secrets,
             log_directory: directory.log(),

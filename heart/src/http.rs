@@ -2,6 +2,7 @@
 //! pacemakers that present their certificate, and for bearers of a token whose hash is configured.
 
 mod instance_logs;
+mod wake;
 
 use std::sync::Arc;
 
@@ -22,10 +23,11 @@ use futures_util::future::ready;
 use futures_util::{StreamExt as _, stream};
 use pacemaker_client::Gate;
 use pacemaker_client::tls::PeerIdentity;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, mpsc};
 
 use crate::execute::Executor;
 use crate::one_off;
+use crate::sync::WakeRequest;
 
 /// The state of the route for one-off commands.
 #[derive(Debug)]
@@ -36,19 +38,25 @@ struct Runs {
     sessions: Arc<Semaphore>,
 }
 
-/// The heart's routes.
-pub(crate) fn routes(executor: &Executor, token_hashes: Vec<String>) -> Router {
+/// The heart's routes, and the receiver of the requests for sleeping instances.
+pub(crate) fn routes(
+    executor: &Executor,
+    token_hashes: Vec<String>,
+) -> (Router, mpsc::Receiver<WakeRequest>) {
+    let gate = Gate::new(token_hashes);
+    let (waking, requests) = wake::routes(gate.clone());
     let runs = Runs {
         executor: executor.clone(),
         places: one_off::places(),
         sessions: one_off::places(),
     };
-    Router::new()
+    let routes = Router::new()
         .route(HEART_RUN.path, post(run))
         .layer(DefaultBodyLimit::disable())
         .with_state(Arc::new(runs))
         .merge(instance_logs::routes(executor.directories.clone()))
-        .route_layer(from_fn_with_state(Gate::new(token_hashes), authorize))
+        .route_layer(from_fn_with_state(gate, authorize));
+    (routes.merge(waking), requests)
 }
 
 async fn authorize(State(gate): State<Gate>, request: Request, next: Next) -> Response {

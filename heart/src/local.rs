@@ -14,6 +14,7 @@
 
 mod backoff;
 pub(crate) mod journal;
+mod sleep;
 mod transition;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,7 @@ use crate::ports::Ports;
 use crate::shim::{ProcessRecord, VANISH_LIMIT};
 
 pub use backoff::{BACKOFF_FIRST, BACKOFF_LIMIT, WELL_AFTER, delay_before_restart};
+pub use sleep::Wakefulness;
 pub use transition::Event;
 
 /// How many ports to try if other processes listen on them.
@@ -77,6 +79,8 @@ pub struct LocalInstance {
     pub ports_lost: u8,
     /// True once it has exceeded its disk limit.
     pub is_outgrown: bool,
+    /// The requests for it, if it may sleep.
+    pub awake: Wakefulness,
 }
 
 /// The part of an instance's state that the journal keeps.
@@ -108,6 +112,9 @@ pub struct Entry {
     /// True once it has served since it was last told to run: after a restart, it may then run while unhealthy.
     #[serde(default)]
     pub has_served: bool,
+    /// True from the decision to let it sleep until its next start has succeeded or failed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_asleep: bool,
     /// Why it receives no requests although it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unready: Option<String>,
@@ -214,6 +221,7 @@ impl Entry {
             failure: None,
             last_failure: None,
             has_served: false,
+            is_asleep: false,
             unready: None,
             application: assigned.subject.application_id,
         }
@@ -232,6 +240,10 @@ impl LocalInstance {
             remove_again_at: None,
             ports_lost: 0,
             is_outgrown: false,
+            awake: Wakefulness {
+                asked: None,
+                until: None,
+            },
         }
     }
 
@@ -285,9 +297,11 @@ impl Local {
             .filter_map(|held| match &held.condition {
                 Condition::Idle => earliest(held.retry_at, held.remove_again_at, now),
                 Condition::Starting(_) | Condition::Failing { .. } => None,
-                Condition::Running { since, .. } => {
-                    (held.entry.restarts > 0).then(|| since.after(WELL_AFTER))
-                }
+                Condition::Running { since, .. } => earliest(
+                    (held.entry.restarts > 0).then(|| since.after(WELL_AFTER)),
+                    held.awake.until,
+                    now,
+                ),
                 Condition::Stopping { kill_at, .. } => Some(*kill_at),
             })
             .filter(|at| *at > now)

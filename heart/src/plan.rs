@@ -95,6 +95,7 @@ fn wish(assigned: Option<&AssignedInstance>, held: &LocalInstance, fence: Fence)
     };
     match assigned.goal {
         InstanceGoal::Registered => DesiredState::LaidOut,
+        InstanceGoal::Running if held.stays_asleep() => DesiredState::LaidOut,
         InstanceGoal::Running if assigned.exclusive && !is_allowed => DesiredState::LaidOut,
         InstanceGoal::Running => DesiredState::Running,
     }

@@ -11,7 +11,8 @@ pub use load::read as machine_load;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::assignment::{HeartReport, Isolation, REPORT_INTERVAL, Report};
+use common::assignment::{HeartReport, InstanceReport, Isolation, REPORT_INTERVAL, Report};
+use common::instance::InstanceState;
 use common::protocol::ProtocolVersion;
 use common::time::Span;
 use host::error_chain;
@@ -53,6 +54,17 @@ pub(crate) struct Reporter {
     pub(crate) log_drains: watch::Sender<DrainStatuses>,
 }
 
+/// Logs that reports have begun to fail, or work again.
+fn log_change(outcome: &Result<(), String>, was_heard: bool) {
+    match outcome {
+        Err(reason) if was_heard => {
+            tracing::warn!(reason, "could not report to any pacemaker: retrying");
+        }
+        Ok(()) if !was_heard => tracing::info!("reporting to a pacemaker works again"),
+        Ok(()) | Err(_) => {}
+    }
+}
+
 impl Reporter {
     /// Posts reports until the heart shuts down.
     pub(crate) async fn run(mut self) {
@@ -77,8 +89,10 @@ impl Reporter {
             sequence += 1;
             let mut snapshot = self.snapshot.borrow_and_update().clone();
             let usages = Arc::clone(&self.usages.borrow_and_update());
-            let instances = snapshot.instances.iter_mut();
-            for instance in instances.filter(|one| one.pid.is_some()) {
+            let is_measured = |one: &&mut InstanceReport| {
+                one.pid.is_some() || one.state == InstanceState::Running
+            };
+            for instance in snapshot.instances.iter_mut().filter(is_measured) {
                 instance.usage = usages.get(&instance.id).cloned();
             }
             if snapshot.instances.iter().any(|one| one.pid.is_some()) {
@@ -111,13 +125,7 @@ impl Reporter {
                 () = shutdown.cancelled() => return,
                 outcome = self.post(&report, ttl) => outcome,
             };
-            match &outcome {
-                Err(reason) if is_heard => {
-                    tracing::warn!(reason, "could not report to any pacemaker: retrying");
-                }
-                Ok(()) if !is_heard => tracing::info!("reporting to a pacemaker works again"),
-                Ok(()) | Err(_) => {}
-            }
+            log_change(&outcome, is_heard);
             is_heard = outcome.is_ok();
             if self.talking.contact.is_removed() {
                 let pause = tokio::time::timeout(REMOVED_PAUSE, shutdown.cancelled());

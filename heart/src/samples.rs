@@ -76,6 +76,9 @@ pub(crate) fn instance(id: u64) -> AssignedInstance {
         stop: StopSpec::default(),
         start_timeout: Span::seconds(20),
         standalone_wait: Span::seconds(5),
+        directory: None,
+        static_files: BTreeMap::new(),
+        sleep: None,
         cron_key: None,
         hostname: None,
     }

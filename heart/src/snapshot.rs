@@ -83,6 +83,9 @@ fn instance_report(
 
 /// The state that pacemakers and users see.
 fn state(held: &LocalInstance, goal: Option<InstanceGoal>) -> InstanceState {
+    if held.entry.is_asleep && goal == Some(InstanceGoal::Running) {
+        return InstanceState::Running;
+    }
     match held.work {
         Some(Work::LayingOut) => return InstanceState::Allocated,
         // Startup commands are part of the registration.

@@ -126,8 +126,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
     // Ends all tasks of this heart, even if one of them panics.
     let ending = shutdown.child_token();
     let found = find(config.clone(), ending.clone()).await?;
-    let clock = Clock::start();
-    let metrics = Metrics::new();
+    let (clock, metrics) = (Clock::start(), Metrics::new());
     let contact = Arc::new(contact(clock, &found, config.node_ttl));
     let (executor, events) = Executor::new(
         &config,
@@ -158,7 +157,10 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
     };
     let counters = told.counters();
     let reporter = told.reporter(talking, &config, found.lease, &found.planner);
+    let (routes, wake_requests) = http::routes(&executor, config.token_hashes);
     let sync = Sync {
+        wake_requests,
+
         local: found.local,
         journal: found.journal,
         executor: executor.clone(),
@@ -175,7 +177,6 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         pause: config.pause,
     };
     let instance_address = executor.address.clone();
-    let routes = http::routes(&executor, config.token_hashes);
     let tasks = Tasks {
         follower,
         watched,

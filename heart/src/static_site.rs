@@ -13,6 +13,7 @@ mod body;
 mod compression;
 mod content_type;
 mod file;
+mod mounts;
 mod path;
 mod php;
 mod response;
@@ -45,12 +46,14 @@ use tokio_util::sync::CancellationToken;
 
 use body::ResponseBody;
 use file::Root;
+use mounts::Mounts;
 use path::RequestPath;
 use php::{Php, Pool};
 use response::Files;
 use visitor::Visitor;
 
 pub use access::unclear_access;
+pub(crate) use mounts::mount_arguments;
 
 /// The most connections at once; each uses up to about 130 KiB. Others wait in the listen queue.
 const CONNECTIONS: usize = 1024;
@@ -80,6 +83,8 @@ pub struct Site {
     pub data: Option<PathBuf>,
     /// The `php-fpm` program, for a site with PHP.
     pub php: Option<PathBuf>,
+    /// Directories to serve instead of the root, each below the beginning of a URL's path.
+    pub mounts: Vec<(String, PathBuf)>,
 }
 
 impl Site {
@@ -97,6 +102,7 @@ impl Site {
             package: None,
             data: None,
             php: None,
+            mounts: Vec::new(),
         }
     }
 
@@ -183,6 +189,10 @@ fn site(arguments: &[OsString]) -> Option<Site> {
             }
             [flag, data] if flag == "--data" => site.data = Some(data.into()),
             [flag, program] if flag == "--php" => site.php = Some(program.into()),
+            [flag, mount] if flag == mounts::OPTION => {
+                let (prefix, directory) = mount.to_str()?.split_once('=')?;
+                site.mounts.push((prefix.to_owned(), directory.into()));
+            }
             _ => return None,
         }
     }
@@ -255,6 +265,7 @@ struct Server {
 struct Pages {
     files: RefCell<Files>,
     php: Option<Php>,
+    mounts: Option<Mounts>,
 }
 
 impl Server {
@@ -278,6 +289,7 @@ impl Server {
         let pages = Pages {
             files: RefCell::new(Files::new(root).map_err(Error::Rules)?),
             php: php.transpose().map_err(Error::Php)?,
+            mounts: Mounts::open(site)?,
         };
         Ok(Self {
             pages: Rc::new(pages),
@@ -313,6 +325,9 @@ impl Server {
 
 impl Pages {
     async fn answer(&self, request: Request<Incoming>, client: IpAddr) -> Response<ResponseBody> {
+        if let Some(mounts) = &self.mounts {
+            return mounts.answer(request, client);
+        }
         let path = RequestPath::parse(request.uri().path());
         let mut response = self.content(request, client).await;
         if let Some(path) = path {

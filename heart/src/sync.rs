@@ -15,7 +15,7 @@ use common::assignment::{AssignedInstance, Assignment};
 use common::digest::Digest;
 use common::id::{InstanceId, JobId};
 use common::time::Span;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::{Clock, Moment};
@@ -40,6 +40,9 @@ const HOUSEKEEPING_AFTER: Span = Span::seconds(5);
 /// How often to run if nothing changes, because kept logs expire.
 const HOUSEKEEPING_EVERY: Span = Span::seconds(60 * 60);
 
+/// A request to keep an instance awake, and the sender for whether it runs.
+pub(crate) type WakeRequest = (InstanceId, oneshot::Sender<bool>);
+
 /// The state of the main loop.
 #[derive(Debug)]
 pub(crate) struct Sync {
@@ -52,6 +55,8 @@ pub(crate) struct Sync {
     pub(crate) fence: FenceRule,
     pub(crate) assignments: watch::Receiver<Option<Arc<Assignment>>>,
     pub(crate) events: mpsc::Receiver<Event>,
+    pub(crate) wake_requests: mpsc::Receiver<WakeRequest>,
+
     pub(crate) snapshot: watch::Sender<Snapshot>,
     pub(crate) work: BTreeMap<InstanceId, CancellationToken>,
     pub(crate) builds: BTreeMap<JobId, CancellationToken>,
@@ -86,8 +91,10 @@ impl Sync {
         self.take_assignment();
         self.housekeeping.plan(self.clock.now());
         let pause = self.pause.clone();
+        let mut waking = Vec::new();
         while !pause.is_cancelled() {
             self.tick();
+            waking = self.answer(waking);
             let wake = self.wake_after();
             tokio::select! {
                 () = shutdown.cancelled() => break,
@@ -100,6 +107,10 @@ impl Sync {
                 }
                 () = contact.heard_again.notified() => {}
                 Some(event) = self.events.recv() => self.take_events(event),
+                Some(request) = self.wake_requests.recv() => {
+                    self.local.ask_for(request.0, self.clock.now());
+                    waking.push(request);
+                }
                 () = tokio::time::sleep_until(wake) => {}
             }
         }
@@ -108,6 +119,7 @@ impl Sync {
         }
         // Later events of the tasks are ignored; the next heart finds the results on disk.
         self.events.close();
+        drop((self.wake_requests, waking));
         if pause.is_cancelled() {
             // Reports continue meanwhile.
             shutdown.cancelled().await;
@@ -195,11 +207,15 @@ impl Sync {
         }
         if let Some(assignment) = self.assignment() {
             self.local.meet(&assignment, &self.boot_id);
+            for assigned in &assignment.instances {
+                self.local.doze(assigned, now);
+            }
             for action in plan::plan(&assignment, &self.local, now) {
                 self.execute(action, &assignment, now);
             }
             self.begin_housekeeping(&assignment, now);
         }
+
         self.write_down();
         let snapshot = Snapshot::of(self.assignment().as_deref(), &self.local);
         self.snapshot.send_if_modified(|published| {
@@ -207,6 +223,23 @@ impl Sync {
             *published = snapshot;
             is_changed
         });
+    }
+
+    /// Answers wake requests, and returns those whose instances are still starting.
+    fn answer(&self, requests: Vec<WakeRequest>) -> Vec<WakeRequest> {
+        let mut waiting = Vec::new();
+        for (id, sender) in requests {
+            match self
+                .local
+                .is_awake(id)
+                .or_else(|| self.assignment().is_none().then_some(false))
+            {
+                // This fails if the router has stopped waiting.
+                Some(is_awake) => sender.send(is_awake).unwrap_or_default(),
+                None => waiting.extend((!sender.is_closed()).then_some((id, sender))),
+            }
+        }
+        waiting
     }
 
     fn execute(&mut self, action: HeartAction, assignment: &Assignment, now: Moment) {

@@ -143,6 +143,7 @@ impl DevProcess {
             .stdin(Stdio::null())
             .stdout(log.try_clone().context("sharing the output file")?)
             .stderr(log);
+        command.args(&self.options.arguments);
         if let Some(seconds) = self.options.watch_window {
             command.args(["--watch-window", &seconds.to_string()]);
         }

@@ -59,6 +59,7 @@ mod suggested_services;
 mod table;
 mod tokens;
 mod upgrades;
+mod usage;
 mod user_tokens;
 mod visitor;
 mod watch;

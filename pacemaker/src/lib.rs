@@ -34,6 +34,7 @@
 //! that was acknowledged.
 
 mod authority;
+mod autoscaling;
 mod aws;
 mod backups;
 mod blobs;
@@ -46,6 +47,7 @@ mod crons;
 mod crowded_disks;
 mod duties;
 mod error;
+mod expiries;
 mod founding;
 mod hook;
 mod http;
@@ -77,6 +79,7 @@ mod statistics;
 mod task;
 mod thread;
 mod totp;
+mod usage;
 mod wall_clock;
 
 use tokio::net::TcpListener;

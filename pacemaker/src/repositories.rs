@@ -34,7 +34,7 @@ use pacemaker_core::records::settings::Sealed;
 
 use self::previews::preview_of;
 
-pub(crate) use self::previews::{AbandonedPreviews, PREVIEW_OF};
+pub(crate) use self::previews::AbandonedPreviews;
 
 /// The name under which the secrets of a repository are sealed.
 const SEALED: &str = "PM_REPOSITORY";

@@ -16,6 +16,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
+use crate::autoscaling::Autoscaling;
 use crate::backups::{
     Archiver, BackupKeeper, BackupSchedule, Discards, OldDataDeletions, Recoveries, TestRestores,
     Upgrades,
@@ -29,6 +30,7 @@ use crate::crons::{self, CronParts};
 use crate::crowded_disks::CrowdedDisks;
 use crate::duties::DutyLoop;
 use crate::error::Error;
+use crate::expiries::Expiries;
 use crate::founding::prepare_cluster;
 use crate::http::{self, Api, Attempts, Certificates, Logins, TokenUses};
 use crate::identity::{Identity, random_id};
@@ -238,6 +240,16 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
     let services = ServiceDuty::new(proposer, one_offs.means(), &api.job_logs);
     tasks.spawn(duties.clone().run(services));
     tasks.spawn(duties.clone().run(api.image_updates.clone()));
+    tasks.spawn(duties.clone().run(api.meter()));
+    tasks.spawn(duties.clone().run(Expiries {
+        proposer: proposer.clone(),
+        replica: Arc::clone(&api.replica),
+    }));
+    tasks.spawn(duties.clone().run(Autoscaling {
+        proposer: proposer.clone(),
+        replica: Arc::clone(&api.replica),
+        statistics: Arc::clone(&api.statistics),
+    }));
     tasks.spawn(duties.clone().run(repositories.clone()));
     tasks.spawn(duties.clone().run(AbandonedPreviews(repositories)));
     tasks.spawn(duties.clone().run(Upgrades(backups.clone())));

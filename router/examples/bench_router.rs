@@ -55,9 +55,11 @@ fn table(backend: SocketAddr, hostnames: u64) -> Result<RoutingTable, Box<dyn Er
                 version: VersionNumber(1),
                 address: backend,
                 is_overloaded: false,
+                sleep: None,
             }],
             hold: false,
             lacks_data: false,
+            paths: [].into(),
             timeouts: TimeoutsSpec::default(),
             https: HttpsSpec::default(),
         };

@@ -16,6 +16,7 @@
 //! | certificates | caller's runtime | the certificates watch | newer certificates, their file |
 //! | report | caller's runtime | acknowledgements, counts in flight | reports to the leader |
 //! | supervisor | caller's runtime | shutdown, ended workers | [`Running::finished`] |
+//! | sleep | caller's runtime | counts in flight | requests to hearts, which keep busy instances awake |
 //! | access log | own thread | lines of requests | `access.log` |
 //!
 //! To read how a request travels, read `serve`, `connections::connection`, `http::protocol`, `http::proxy` (with every
@@ -34,6 +35,7 @@ mod api;
 mod config;
 mod connections;
 mod http;
+mod keep_awake;
 mod random;
 mod report;
 mod serve;

@@ -178,7 +178,13 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
 fn load_table(config: &Config, workers: usize, told: TallySender) -> (Tables, TableFile) {
     let file = TableFile::in_directory(&config.data_dir);
     let tables = Tables::new(workers, config.cluster.clone(), told).with_age(file.age());
-    tables.with_registry(|registry| registry.set_api_proxy(config.api.clone()));
+    let waker = config.client.waker().inspect_err(|error| {
+        tracing::error!(%error, "could not set up connections to hearts: sleeping instances cannot be woken");
+    });
+    tables.with_registry(|registry| {
+        registry.set_api_proxy(config.api.clone());
+        registry.waker = waker.ok();
+    });
     if let Some(table) = file.load(&config.cluster) {
         tracing::info!(
             generation = table.generation.0,
@@ -219,7 +225,7 @@ fn follow_cluster(
     (config, ports): (&Config, RouterPorts),
     (table_file, certificate_file): (TableFile, CertificateFile),
     shutdown: &CancellationToken,
-) -> [JoinHandle<()>; 3] {
+) -> [JoinHandle<()>; 4] {
     let tables = || Arc::clone(&shared.tables);
     let certificates = certificates::CertificateWatcher {
         tls: Arc::clone(&shared.tls),
@@ -235,6 +241,7 @@ fn follow_cluster(
             shutdown.clone(),
         )),
         tokio::spawn(certificates.run(client(), shutdown.clone())),
+        tokio::spawn(crate::keep_awake::run(tables(), shutdown.clone())),
         tokio::spawn(report::run(
             tables(),
             client(),
@@ -298,7 +305,7 @@ struct Workers {
 }
 
 struct Background {
-    tasks: [JoinHandle<()>; 3],
+    tasks: [JoinHandle<()>; 4],
     log_writer: Option<thread::JoinHandle<()>>,
 }
 

@@ -7,3 +7,4 @@ pub(crate) mod in_flight;
 pub(crate) mod pool;
 pub(crate) mod reach;
 pub(crate) mod select;
+pub(crate) mod sleep;

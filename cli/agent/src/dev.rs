@@ -33,6 +33,10 @@ pub struct Settings {
     pub cluster_hostname: String,
     /// How long the previous version stays warm after a switch, in seconds; fixed by the first start.
     pub watch_window: Option<u64>,
+    /// The tags of the machine.
+    pub tags: std::collections::BTreeMap<String, serde_json::Value>,
+    /// The zone of the machine.
+    pub zone: Option<String>,
     /// How applications are isolated from each other.
     pub sandboxes: heart::config::SandboxSettings,
 }

@@ -29,7 +29,7 @@ pub(super) async fn run(
             .change(&REBUILD, before.id, &request, Some(&key))
             .await)
     };
-    let started = in_turn(connection, &name, !arguments.detach, ask).await?;
+    let started = in_turn(connection, &name, ask).await?;
     let started = match (started.map_err(connection.failed(&doing)), before.current) {
         (Err(error), Some(version)) if error.code == code::UNCHANGED => {
             let result = serde_json::json!({ "application": name, "version": version, "job": null, "urls": before.urls });

@@ -20,6 +20,11 @@ pub(super) fn read_manifest(
             .next("name its directory, and use --manifest for a manifest with another name"));
     }
     let path = arguments.manifest.as_ref().unwrap_or(directory);
+    if let Some(alias) = &arguments.alias
+        && (arguments.manifest.is_some() || manifest::find(doing, directory)?.is_some())
+    {
+        return manifest::read(doing, path, None)?.renamed(alias, doing);
+    }
     match arguments.approach.chosen() {
         Some(_)
             if arguments.manifest.is_some() || directory.join(manifest::MANIFEST_FILE).exists() =>

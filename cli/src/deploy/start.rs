@@ -70,8 +70,7 @@ impl Start<'_> {
             let key = idempotency_key()?;
             Ok(self.connection.client.deploy(request, &key).await)
         };
-        let waits = !self.arguments.detach;
-        in_turn(self.connection, self.application, waits, once).await
+        in_turn(self.connection, self.application, once).await
     }
 
     /// Refuses a deployment if the commit that it follows is no longer current, or if its own commit already is.

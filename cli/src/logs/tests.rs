@@ -23,6 +23,7 @@ fn version(number: u64, state: VersionState, instances: &[u64]) -> VersionView {
         unready: None,
         is_overloaded: false,
         is_moving: false,
+        is_asleep: false,
         usage: None,
     });
     VersionView {
@@ -77,6 +78,7 @@ fn application(current: Option<u64>, versions: Vec<VersionView>) -> ApplicationV
         gone: Vec::new(),
         origins: Vec::new(),
         keep: Vec::new(),
+        expires: None,
     }
 }
 

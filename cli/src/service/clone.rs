@@ -6,10 +6,13 @@ use common::id::{ApplicationName, ServiceName, WorkspaceStub};
 
 use super::backup::make_temporary;
 use super::choose;
-use super::restore::{Service, replace};
+use super::restore::{Service, order, replace, restart};
 use crate::confirm;
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
+use common::api::applications::{ApplicationView, ServiceView};
+use common::api::services::{Origin, RestoreRequest};
+use common::manifest::service::FILESYSTEM;
 
 /// Arguments of `pm service clone`.
 #[derive(Debug, Args)]
@@ -92,4 +95,41 @@ pub(super) async fn run(
     let backup = make_temporary(connection, (source.0.id, &of.name), BackupOccasion::Clone).await?;
     let done = format!("Cloned `{}` of `{from}`", of.name);
     replace(connection, &target, (&source, backup), &done).await
+}
+
+/// Replaces the data of an application's services with that of another's, which have the same names.
+pub(crate) async fn copy_data(
+    connection: &Connection,
+    (source, services): (&ApplicationView, &[&ServiceView]),
+    target: &ApplicationView,
+) -> Result<(), CommandError> {
+    for ServiceView { name, .. } in services {
+        connection
+            .progress
+            .line(&format!("copying the data of `{name}`"));
+        let request = RestoreRequest {
+            backup: Some(
+                make_temporary(connection, (source.id, name), BackupOccasion::Clone).await?,
+            ),
+            of: Some(Origin {
+                application: source.id,
+                service: name.clone(),
+            }),
+            ..RestoreRequest::default()
+        };
+        order(
+            connection,
+            (target, name),
+            &request,
+            &format!("copy the data of `{name}`"),
+        )
+        .await?;
+    }
+    if services
+        .iter()
+        .any(|one| one.kind.as_ref().unwrap_or(&one.plugin).as_str() == FILESYSTEM)
+    {
+        restart(connection, target).await?;
+    }
+    Ok(())
 }

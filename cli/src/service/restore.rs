@@ -183,7 +183,7 @@ pub(super) async fn order(
 }
 
 /// Restarts an application, because processes with an old file open would keep writing to that.
-async fn restart(
+pub(super) async fn restart(
     connection: &Connection,
     application: &ApplicationView,
 ) -> Result<(), CommandError> {

@@ -2,13 +2,13 @@
 //!
 //! Each connection is a command in the application, like those of `pm run`, and needs the same rights.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use bytes::Bytes;
 use clap::Args;
 use common::api::runs::{RUN, RunEnd, RunRequest};
 use common::frames::{FrameKind, Frames, frame};
-use common::id::ApplicationId;
+use common::id::{ApplicationId, ApplicationName, ServiceName};
 use futures_util::{Stream, StreamExt as _, stream};
 use pacemaker_client::Client;
 use tokio::io::AsyncWriteExt as _;
@@ -48,29 +48,69 @@ pub(super) async fn run(
     let url = url_of(client, application.id, target)
         .await
         .map_err(failed)?;
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port.unwrap_or_default())).await;
-    let listener = listener.map_err(|error| failed(error.to_string()))?;
-    let address = listener
-        .local_addr()
-        .map_err(|error| failed(error.to_string()))?;
-    let url = at(&url, &address.to_string());
+    let tunnel = Tunnel::open(target, port.unwrap_or_default())
+        .await
+        .map_err(failed)?;
+    let url = at(&url, &tunnel.address.to_string());
     connection
         .output
         .result(&serde_json::json!({ "url": url }), |_| url.clone())?;
     connection
         .progress
         .line("The tunnel is open until you press Ctrl-C.");
-    loop {
-        let (visitor, _) = listener
-            .accept()
+    Err(failed(tunnel.serve(client, application.id).await))
+}
+
+/// A port on this machine that leads to a database.
+#[derive(Debug)]
+pub(crate) struct Tunnel {
+    pub(crate) address: SocketAddr,
+    listener: TcpListener,
+    request: RunRequest,
+}
+
+impl Tunnel {
+    /// Listens on a free port.
+    pub(crate) async fn to(
+        application: &ApplicationName,
+        service: &ServiceName,
+    ) -> Result<Self, String> {
+        Self::open(
+            &ServiceTarget {
+                application: application.clone(),
+                service: Some(service.clone()),
+            },
+            0,
+        )
+        .await
+    }
+
+    async fn open(target: &ServiceTarget, port: u16) -> Result<Self, String> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
             .await
-            .map_err(|error| failed(error.to_string()))?;
-        let (client, wanted) = (client.clone(), request(target, ClientTask::Connect));
-        tokio::spawn(async move {
-            if let Err(why) = lead(&client, application.id, wanted, visitor).await {
-                write_stderr(&format!("a connection ended: {why}"));
-            }
-        });
+            .map_err(|error| error.to_string())?;
+        let address = listener.local_addr().map_err(|error| error.to_string())?;
+        Ok(Self {
+            address,
+            listener,
+            request: request(target, ClientTask::Connect),
+        })
+    }
+
+    /// Forwards connections. Returns only with the reason why it cannot accept more.
+    pub(crate) async fn serve(&self, client: &Client, application: ApplicationId) -> String {
+        loop {
+            let visitor = match self.listener.accept().await {
+                Ok((visitor, _)) => visitor,
+                Err(error) => return error.to_string(),
+            };
+            let (client, request) = (client.clone(), self.request.clone());
+            tokio::spawn(async move {
+                if let Err(why) = lead(&client, application, request, visitor).await {
+                    write_stderr(&format!("a connection ended: {why}"));
+                }
+            });
+        }
     }
 }
 
@@ -104,10 +144,19 @@ async fn url_of(
     application: ApplicationId,
     target: &ServiceTarget,
 ) -> Result<String, String> {
-    let mut url = Vec::new();
-    let asked = request(target, ClientTask::Url);
-    converse(client, application, asked, stream::empty(), &mut url).await?;
-    Ok(String::from_utf8_lossy(&url).trim().to_owned())
+    let url = output_of(client, application, request(target, ClientTask::Url)).await?;
+    Ok(url.trim().to_owned())
+}
+
+/// The output of a command that needs no input.
+pub(crate) async fn output_of(
+    client: &Client,
+    application: ApplicationId,
+    request: RunRequest,
+) -> Result<String, String> {
+    let mut output = Vec::new();
+    converse(client, application, request, stream::empty(), &mut output).await?;
+    Ok(String::from_utf8_lossy(&output).into_owned())
 }
 
 async fn lead(

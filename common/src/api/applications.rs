@@ -232,6 +232,9 @@ pub struct RebuildRequest {
 pub struct CopyRequest {
     /// The workspace to deploy to.
     pub workspace: WorkspaceStub,
+    /// True to copy the settings that the application lacks there, including secrets.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub with_settings: bool,
 }
 
 /// The job that carries out an accepted request.
@@ -293,6 +296,9 @@ pub struct ApplicationView {
     /// The paths that the current version keeps; without one, those that `pm keep` added for the first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keep: Vec<KeptPath>,
+    /// When it will be deleted, unless it gets a new release before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires: Option<Timestamp>,
 }
 
 /// A service of an application.
@@ -455,6 +461,9 @@ pub struct InstanceView {
     /// True while its replacement starts on another node, for a better spread.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_moving: bool,
+    /// True while it has no process, because it has had no requests.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_asleep: bool,
     /// The resources that it uses, if its node has reported them. Only set when a single application is requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,

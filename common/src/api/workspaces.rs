@@ -9,7 +9,8 @@ use serde_json::Value;
 use super::{Endpoint, Json, NoQuery};
 use crate::id::WorkspaceStub;
 use crate::rights::UserRole;
-use crate::workspace::{Workspace, WorkspaceLimits};
+use crate::settings::VariableName;
+use crate::workspace::{Workspace, WorkspaceLimits, WorkspacePolicy};
 
 /// List the workspaces.
 pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<Workspace>>> = Endpoint::get(
@@ -53,6 +54,27 @@ pub const LIMIT: Endpoint<WorkspaceStub, NoQuery, Json<WorkspaceLimits>, ()> = E
     "Limit what the applications of a workspace may use together",
 )
 .answers(204);
+
+/// Change the tags, variables or policy of a workspace.
+pub const CHANGE: Endpoint<WorkspaceStub, NoQuery, Json<WorkspaceChange>, ()> = Endpoint::put(
+    "/v1/workspaces/{workspace}/settings",
+    "change the workspace",
+    "Change the tags, variables or policy of a workspace",
+)
+.answers(204)
+.role(UserRole::Operator);
+
+/// A change of a workspace; what is omitted stays. It applies to each application from its next release.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct WorkspaceChange {
+    /// Tags to set; null removes one.
+    pub tags: BTreeMap<String, Option<Value>>,
+    /// Variables to set; null removes one.
+    pub variables: BTreeMap<VariableName, Option<String>>,
+    /// The whole new policy. This needs the role `admin` for the cluster.
+    pub policy: Option<WorkspacePolicy>,
+}
 
 /// The limits of a workspace, and what its applications use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

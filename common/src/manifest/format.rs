@@ -3,6 +3,7 @@
 //! Keys listed here are checked, suggested, and included in the JSON Schema. [`read`](super::read) evaluates them.
 
 pub(super) mod crons;
+mod demand;
 pub(super) mod image;
 pub(super) mod plugins;
 
@@ -206,6 +207,26 @@ static INSTANCE: Table = Table {
                 least: 0,
                 most: QUANTITY_MAX,
             },
+        ),
+        Key::optional(
+            "scale",
+            "The range in which the number of instances follows the load.",
+            Shape::Map(&demand::SCALE),
+        ),
+        Key::optional(
+            "sleep",
+            "The time without requests after which an instance stops until the next one.",
+            Shape::Text(&demand::SLEEP),
+        ),
+        Key::optional(
+            "directory",
+            "The directory of the package in which its program, crons and one-off commands start.",
+            Shape::Text(&rule::DOCUMENT_ROOT),
+        ),
+        Key::optional(
+            "static",
+            "Directories that the node serves, by the beginning of a URL's path: {/static: public/assets}.",
+            Shape::Free,
         ),
         Key::required(
             "runtime",

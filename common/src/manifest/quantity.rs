@@ -17,7 +17,8 @@ const MEMORY_MOST_BYTES: u64 = 16 << 40;
 pub const PIDS_MAX: u32 = 1_000_000;
 
 /// Parses `500ms`, `30s`, `5m`, `1h`, `1.5s`, `90d`, `1y`, or a plain number of seconds.
-pub(super) fn span(text: &str) -> Option<Span> {
+#[must_use]
+pub fn span(text: &str) -> Option<Span> {
     let digits_end = text
         .find(|character: char| !character.is_ascii_digit() && character != '.')
         .unwrap_or(text.len());
@@ -77,6 +78,15 @@ pub fn is_cpu(text: &str) -> bool {
 #[must_use]
 pub fn cpu_milli(text: &str) -> Option<u32> {
     u32::try_from(thousandths(text)?).ok()
+}
+
+/// Converts `70%` or `70` to 70.
+pub(super) fn percent(text: &str) -> Option<u32> {
+    let number = text.strip_suffix('%').unwrap_or(text).trim_end();
+    number
+        .parse()
+        .ok()
+        .filter(|share| (1..=100).contains(share))
 }
 
 /// Converts `1.5` to 1500. Returns `None` unless `text` is a decimal number with at most three decimals.

@@ -7,6 +7,7 @@ mod crons;
 mod image;
 mod runtime;
 mod scripts;
+mod serving;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,11 +72,18 @@ pub(super) fn read(root: &Node) -> Read<VersionSpec> {
         keep(paths, &mut spec)?;
     }
     add_build_of_system(application, &env, &mut spec)?;
+    let mut file_servers = Vec::new();
     for (instance_type, node) in spec.instance_types.iter_mut().zip(items(root, "instances")) {
         if node.get("exclusive").is_some() {
             instance_type.exclusive = boolean(node, "exclusive")?;
         }
+        file_servers.extend(
+            node.get("static")
+                .map(|files| serving::file_server(files, instance_type))
+                .transpose()?,
+        );
     }
+    spec.instance_types.extend(file_servers);
     Ok(spec)
 }
 
@@ -187,9 +195,21 @@ fn instance_type(
         Some(_) => (crate::image::START_TIMEOUT, crate::image::STOP_GRACE),
         None => (default::START_TIMEOUT, StopSpec::default().grace),
     };
+    let scale = node.get("scale").map(serving::scale).transpose()?;
+    let quantity = whole(
+        node,
+        "quantity",
+        scale.as_ref().map_or(default::QUANTITY, |scale| scale.min),
+    )?;
     Ok(InstanceTypeSpec {
         name,
-        quantity: whole(node, "quantity", default::QUANTITY)?,
+        quantity: scale
+            .as_ref()
+            .map_or(quantity, |scale| scale.nearest(quantity)),
+        scale,
+        sleep: optional_span(Some(node), "sleep")?,
+        directory: node.get("directory").map(text).transpose()?,
+        static_files: None,
         runtime,
         sandbox: image::sandbox(node)?,
         startup: scripts(node, "startup", directory)?,

@@ -18,7 +18,14 @@ pub(super) fn add(
         let line = line.trim();
         let (before, after) = line.split_once("crontab ")?;
         let is_remark = before.trim_start().starts_with('#');
-        (!is_remark).then(|| after.split_whitespace().next().unwrap_or_default())
+        (!is_remark).then(|| {
+            after
+                .trim_start()
+                .split([' ', '\t', ';', '&', '|', ')', '>'])
+                .next()
+                .unwrap_or_default()
+                .trim_matches(['"', '\''])
+        })
     });
     for file in files {
         // The usual paths of the source.

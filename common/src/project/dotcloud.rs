@@ -19,10 +19,10 @@ use service::{Service, ServiceKind};
 
 /// The file, its original name, and a name that dotCloud never read, although people used it.
 pub(super) const FILES: [&str; 3] = ["dotcloud.yml", "dotcloud_build.yml", "dotcloud.yaml"];
-/// Moves the source to where the old platform had it.
+/// Moves the source to where the old platform had it. The layer of Debian packages stays.
 pub(super) fn move_source(draft: &mut Draft, to: &str, why: &str) {
     draft.prepare("shopt -s dotglob extglob", why);
-    let command = format!("mkdir .{to} && mv !(.{to}|manifest.y*) .{to} && mv .{to} {to}");
+    let command = format!("mkdir .{to}; mv !(.{to}|.pm-apt|manifest.y*) .{to}; mv .{to} {to}");
     draft.prepare(command, why);
 }
 

@@ -1,5 +1,7 @@
 //! `thirty.ini`: an application of 30loops, with its source in `/app/current`, next to its packages and variables.
 
+use serde_json::json;
+
 use super::database::Database;
 use super::dotcloud::move_source;
 use super::draft::{Command, Draft, Language, Process, Program};
@@ -13,6 +15,12 @@ pub(super) const FILE: &str = "thirty.ini";
 /// The files with the variables, in the formats that programs of that time read.
 const VARIABLES: &str = "environment_file conf/environment.conf conf/environment.json";
 const REQUIREMENTS: &str = "requirements.txt";
+/// The directory of uploads, and the service that stores it if the cluster has shared storage.
+pub const MEDIA: &str = "media";
+
+/// The startup command that creates that directory, or links to that service.
+pub const LINK_MEDIA: &str = "if [ -d /data/media ] && [ ! -e media ]; then ln -s /data/media media; else mkdir -p media; fi";
+
 /// The supported keys. Others are reported.
 const KEYS: [(&str, &str); 13] = [
     ("environment", "root"),
@@ -174,13 +182,22 @@ impl Configuration {
         ))
     }
 
-    /// All applications except PHP and static files had a Python environment.
+    /// All applications except PHP and static files had a Python environment. Those for Node.js do not need it.
     fn add_python(&self, source: &Source<'_>, draft: &mut Draft, server: Option<&Program>) {
         let runs_php = self
             .entries
             .iter()
             .any(|entry| entry.value.contains("php-fpm"));
-        if runs_php || matches!(server, Some(Program::Pages(_) | Program::Files(_))) {
+        let has_node = [self.base.as_str(), ""]
+            .iter()
+            .any(|base| source.has(&format!("{base}package.json")));
+        let has_python = server.is_some()
+            || source.has(REQUIREMENTS)
+            || self.get("environment", "requirements").is_some();
+        if runs_php
+            || has_node && !has_python
+            || matches!(server, Some(Program::Pages(_) | Program::Files(_)))
+        {
             return;
         }
         draft.language = Some(Language::latest(runtime::PYTHON, FILE));
@@ -278,7 +295,11 @@ impl Configuration {
             first if first.ends_with("php-fpm") => {
                 Program::Pages(self.root.trim_start_matches("/app/").to_owned())
             }
-            _ => Program::Shell(format!("cd current && {}", taking_over(&entry.value))),
+            _ => Program::Shell(format!(
+                "cd {} && {}",
+                quoted(&self.root),
+                taking_over(&entry.value)
+            )),
         }
     }
 
@@ -294,9 +315,23 @@ impl Configuration {
         if source.has(first) {
             draft.release = vec![Command::new(VARIABLES, FILE), run(first)];
         }
+        // PHP and static sites had the whole root served instead.
+        let has_python = draft.language.is_some();
+        let serves_files = has_python && !self.is_off("nginx") && source.is_recent();
         let mut processes = std::mem::take(&mut draft.processes);
         for (index, process) in processes.iter_mut().enumerate() {
-            process.startup("mkdir -p static media data", FILE);
+            process.startup("mkdir -p static data", FILE);
+            process.startup(LINK_MEDIA, FILE);
+            if source.is_recent() {
+                process
+                    .keys
+                    .insert("directory", self.root.trim_start_matches("/app/").into());
+            }
+            if serves_files && !process.is_worker {
+                process
+                    .keys
+                    .insert("static", json!({"/static": "static", "/media": MEDIA}));
+            }
             process.startup(VARIABLES, FILE);
             for hook in [first, each].into_iter().filter(|_| index == 0) {
                 crontab::add(source, draft, process, hook, "");
@@ -307,8 +342,10 @@ impl Configuration {
         }
         draft.processes = processes;
         if draft.env.contains_key("DJANGO_SETTINGS_MODULE") {
-            draft.notice("/app/static was served at /static/: let the application do this, for example with `whitenoise`");
-            draft.keep("media", FILE);
+            if !source.is_recent() {
+                draft.notice("/app/static was served at /static/: let the application do this, for example with `whitenoise`");
+            }
+            draft.keep(MEDIA, FILE);
         }
     }
 }

@@ -168,3 +168,13 @@ fn leftover_files_and_tools_do_not_replace_the_program() {
     has_all(&launched(&node), &["node server.js"]);
     has_all(&launched(&python), &["python app.py"]);
 }
+
+#[test]
+fn pear_and_pecl_become_debian_packages_whose_layer_is_not_moved() {
+    let service = "www: {type: php, requirements: [phpredis, pear/Mail_Mime]}";
+
+    let text = drawn(&[("dotcloud.yml", service), ("index.php", "")]);
+
+    has_all(&text, &["php-redis", "php-mail-mime", "|.pm-apt|"]);
+    assert!(!text.contains("composer"), "{text}");
+}

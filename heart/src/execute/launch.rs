@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
-use common::application::StopSignal;
+use common::application::{Program, StopSignal};
 use common::assignment::{AssignedInstance, service_of_directory};
 use common::id::ApplicationId;
 use common::image::VOLUMES;
@@ -82,6 +82,15 @@ impl Launch {
     /// True if this runs the client of a service.
     fn is_client(&self) -> bool {
         self.one_off.as_ref().is_some_and(OneOff::is_client)
+    }
+
+    /// The directory below the package in which the process starts. `pm` itself always starts at the top.
+    fn directory(&self) -> Option<&str> {
+        let is_own = match &self.one_off {
+            Some(one_off) => !one_off.is_delegated && !one_off.is_client(),
+            None => matches!(self.assigned.runtime.program, Program::Command { .. }),
+        };
+        self.assigned.directory.as_deref().filter(|_| is_own)
     }
 
     const fn priority(&self) -> Priority {
@@ -171,6 +180,7 @@ impl Shared {
             self.wait_for_peers(assigned.id, network, &launch.cancelled)
                 .await?;
         }
+        let below = launch.directory().map(str::to_owned);
         let mut prepared = self.prepare(&launch)?;
         self.add_container(&launch, &mut prepared).await?;
         if launch.one_off.is_none() {
@@ -202,6 +212,7 @@ impl Shared {
         let begin = std::time::Instant::now();
         let run_directory = prepared.directory.run();
         let mut specification = prepared.process(assigned);
+        specification.directory.extend(below);
         let image = assigned
             .runtime
             .image()
@@ -358,6 +369,21 @@ impl Shared {
                     .then(|| pm.to_string_lossy().into_owned());
                 Ok(program.into_iter().chain(command.iter().cloned()).collect())
             }
+            None if pm != Path::new(PM)
+                && assigned
+                    .static_files
+                    .values()
+                    .any(|path| path.starts_with('/')) =>
+            {
+                Err(failure(
+                    FailureCode::Unsupported,
+                    "this node has no sandboxes, so `static` cannot name the directory of a service",
+                ))
+            }
+            None if !assigned.static_files.is_empty() => Ok(crate::static_site::mount_arguments(
+                pm,
+                &assigned.static_files,
+            )),
             None => runtime.arguments(&Start {
                 assigned,
                 port,

@@ -458,6 +458,7 @@ impl LocalInstance {
                 ..
             } => {
                 self.forgive();
+                self.entry.needs_startup = !self.entry.is_asleep || !self.entry.is_laid_out;
                 return None;
             }
             Condition::Stopping {

@@ -151,7 +151,9 @@ fn meet(
 ) {
     let running: BTreeMap<InstanceId, u32> = reports
         .iter()
-        .filter_map(|report| Some((report.id, report.pid?)))
+        // A sleeping instance has no process, but still has its files.
+        .filter(|report| report.pid.is_some() || report.state == InstanceState::Running)
+        .map(|report| (report.id, report.pid.unwrap_or(0)))
         .collect();
     runs.retain(|id, run| running.get(id) == Some(&run.pid));
     for (id, pid) in running {

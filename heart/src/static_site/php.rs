@@ -262,6 +262,7 @@ mod tests {
             package: None,
             data: None,
             php: None,
+            mounts: Vec::new(),
         });
         let root = root.unwrap();
         let meant = |path| script(&root, path).map(|script| (script.file, script.rest));

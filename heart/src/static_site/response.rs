@@ -60,12 +60,20 @@ impl Files {
             Some((file, _)) => read_text(file),
             None => Ok(String::new()),
         };
+        let rules = Rules::read(&read(rules::REDIRECTS)?, &read(rules::HEADERS)?);
         Ok(Self {
-            rules: Rules::read(&read(rules::REDIRECTS)?, &read(rules::HEADERS)?),
+            rules,
+            ..Self::without_rules(root)
+        })
+    }
+
+    pub(super) fn without_rules(root: Root) -> Self {
+        Self {
+            root,
+            rules: Rules::read("", ""),
             access: Access::default(),
             compressed: Compressed::default(),
-            root,
-        })
+        }
     }
 }
 

@@ -410,6 +410,9 @@ pub(crate) fn instance(id: u64, package: PackageReference, command: &str) -> Ass
         },
         start_timeout: Span::seconds(20),
         standalone_wait: Span::seconds(1),
+        directory: None,
+        static_files: BTreeMap::new(),
+        sleep: None,
         cron_key: None,
         hostname: None,
     }

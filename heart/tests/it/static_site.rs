@@ -359,6 +359,7 @@ async fn links_are_followed_inside_the_application_only() {
         package: None,
         data: None,
         php: None,
+        mounts: Vec::new(),
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let refused = static_site::serve(&refused, listener, CancellationToken::new()).await;
@@ -520,6 +521,7 @@ impl Site {
             package: package.map(str::to_owned),
             data: None,
             php: None,
+            mounts: Vec::new(),
         };
         Self::serve(root, site).await
     }

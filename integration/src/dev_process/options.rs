@@ -30,6 +30,8 @@ pub struct DevOptions {
     pub postgres: Option<PathBuf>,
     /// A file with the certificates that the cluster trusts, instead of those of the system.
     pub trusted: Option<PathBuf>,
+    /// More arguments of `pm dev`.
+    pub arguments: Vec<String>,
 }
 
 /// Shell commands that run before `pm`, in a private mount namespace, to replace a file or a directory.

@@ -25,6 +25,7 @@ mod power;
 mod reboot;
 mod settings;
 mod shared_directories;
+mod sleep;
 mod smoke;
 mod spread;
 mod starvation;

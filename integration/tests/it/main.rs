@@ -29,6 +29,8 @@ mod death;
 #[cfg(test)]
 mod deletion;
 #[cfg(test)]
+mod demand;
+#[cfg(test)]
 mod deploy;
 #[cfg(test)]
 mod disk_space;
@@ -69,6 +71,8 @@ mod network;
 #[cfg(test)]
 mod notifications;
 #[cfg(test)]
+mod old_platforms;
+#[cfg(test)]
 mod openid;
 #[cfg(test)]
 mod packaging;
@@ -99,8 +103,12 @@ mod support;
 #[cfg(test)]
 mod systemd;
 #[cfg(test)]
+mod templates;
+#[cfg(test)]
 mod typing;
 #[cfg(test)]
 mod upgrade;
 #[cfg(test)]
 mod visitors;
+#[cfg(test)]
+mod workspaces;

@@ -120,13 +120,7 @@ async fn deployments_that_meet_follow_each_other() -> Result<()> {
             dev.application("meet").await.ok()?.job
         })
         .await?;
-        let refused = dev.pm(&["restart", "meet", "--detach"]).await?.failure()?;
-        ensure!(
-            refused.stderr.contains("is still running"),
-            "{}",
-            refused.stderr
-        );
-        let setting = dev.pm(&["env", "set", "meet", "LEVEL=two"]);
+        let setting = dev.pm(&["env", "set", "meet", "LEVEL=two", "--detach"]);
         let opening = async {
             // It waits, or it would have failed by now.
             dev.pm(&["status", "meet"]).await?.success()?;
@@ -145,7 +139,10 @@ async fn deployments_that_meet_follow_each_other() -> Result<()> {
         "{}",
         second.stderr
     );
-    assert_eq!(shop.lines().len(), 2, "each has run its commands");
+    eventually("each has run its commands", || async {
+        (shop.lines().len() == 2).then_some(())
+    })
+    .await?;
     dev.passed();
     Ok(())
 }

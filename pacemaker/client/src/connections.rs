@@ -51,6 +51,14 @@ impl Connections {
         Ok(Self { way })
     }
 
+    /// A client without encryption, proxies and redirects, for requests to instances.
+    ///
+    /// # Errors
+    /// If the HTTP client cannot be built.
+    pub fn plain() -> Result<reqwest::Client, Error> {
+        plain_pool()
+    }
+
     /// True if both ends present certificates, so that no token is needed.
     #[must_use]
     pub fn is_tls(&self) -> bool {

@@ -31,6 +31,7 @@ mod relay;
 mod removal;
 pub mod tls;
 mod transport;
+mod waker;
 
 pub use crate::clocks::Comparison;
 pub use crate::connections::Connections;
@@ -48,6 +49,7 @@ pub use crate::removal::Removal;
 use crate::tls::Tls;
 pub use crate::transport::ROUTER_ANSWERED;
 use crate::transport::Transport;
+pub use crate::waker::Waker;
 
 /// A connection to a cluster. Clones share their connections.
 #[derive(Clone, Debug)]
@@ -101,6 +103,14 @@ impl Client {
     )]
     pub fn set_endpoints(&self, endpoints: Vec<String>) {
         self.transport.set_endpoints(&endpoints);
+    }
+
+    /// Wakes instances with this client's credentials.
+    ///
+    /// # Errors
+    /// If the HTTP client cannot be built.
+    pub fn waker(&self) -> Result<Waker, Error> {
+        self.transport.waker()
     }
 
     /// The endpoints.

@@ -101,6 +101,13 @@ impl Transport {
         })
     }
 
+    pub(crate) fn waker(&self) -> Result<crate::Waker, Error> {
+        Ok(crate::Waker {
+            connections: crate::Connections::new(self.http.tls())?,
+            authorization: self.authorization.clone(),
+        })
+    }
+
     pub(crate) fn set_endpoints(&self, endpoints: &[String]) {
         self.route.replace(endpoints);
     }

@@ -166,6 +166,7 @@ impl Bench {
                 revision: None,
                 origin: None,
                 package: None,
+                settings_of: None,
             }));
         }
     }
@@ -440,6 +441,10 @@ fn version(number: u64, quantity: u32) -> VersionSpec {
             https: HttpsSpec::default(),
             start_timeout: Span::seconds(20),
             standalone_wait: Span::seconds(5),
+            scale: None,
+            sleep: None,
+            directory: None,
+            static_files: None,
             crons: Vec::new(),
         }],
         services: Vec::new(),

@@ -7,6 +7,7 @@
 
 mod addresses;
 mod auto_rollback;
+pub mod autoscale;
 mod checks;
 mod claims;
 pub(crate) mod cluster_hostname;
@@ -15,6 +16,7 @@ pub(crate) mod delete;
 pub(crate) mod deploy;
 mod disk_usage;
 pub(crate) mod domains;
+pub(crate) mod expiry;
 mod explain;
 mod features;
 pub(crate) mod keep;

@@ -1,10 +1,13 @@
 //! The cluster itself: its settings, its workspaces, and the active protocol version.
 
 pub(crate) mod backups;
+
 pub(crate) mod initialize;
+pub(crate) mod policy;
 pub(crate) mod protocol;
 pub(crate) mod quota;
 mod recovery;
+pub mod usage;
 pub(crate) mod workspaces;
 
 use common::id::HOSTNAME_MAX_BYTES;

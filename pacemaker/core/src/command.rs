@@ -41,10 +41,12 @@ macro_rules! commands {
 
 commands! {
     act { Act }
+    applications::autoscale { Autoscale }
     applications::cluster_hostname { SetHostname, ForgetHostname }
     applications::delete { DeleteApplication, DeleteWithoutBackup }
     applications::deploy { Deploy }
     applications::domains { AddDomain, RemoveDomain }
+    applications::expiry { Expire }
     applications::keep { KeepPaths }
     applications::lost { StartEmpty }
     applications::old_packages { DropVersions }
@@ -58,8 +60,10 @@ commands! {
     certificates::zones { SetDnsZone }
     cluster::backups { OrderClusterBackup, EndClusterBackups, NoteClusterBackup, NoteClusterDownload }
     cluster::initialize { InitializeCluster }
+    cluster::policy { ChangeWorkspace }
     cluster::protocol { #[serde(rename = "AdoptRelease")] AdoptProtocol }
     cluster::quota { LimitWorkspace }
+    cluster::usage { RecordUsage }
     cluster::workspaces { CreateWorkspace, DeleteWorkspace }
     command::once { Once }
     crons::added { AddCron, RemoveCron }

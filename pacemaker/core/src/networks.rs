@@ -105,9 +105,12 @@ impl State {
         };
         let target = match standing {
             ServerState::Running { address, port } => SocketAddr::new(address, port).to_string(),
-            ServerState::Absent | ServerState::Waiting(_) | ServerState::Failed(_) => {
-                address(&known)?
-            }
+            ServerState::Absent | ServerState::Waiting(_) | ServerState::Failed(_) => address(
+                known
+                    .get(FORWARDED)
+                    .and_then(Value::as_object)
+                    .unwrap_or(&known),
+            )?,
         };
         // Other hostnames stay, because certificates are checked against them.
         let host = known.get("hostname")?.as_str()?;

@@ -19,3 +19,4 @@ pub mod repositories;
 pub mod services;
 pub mod settings;
 pub mod upgrades;
+pub mod usage;

@@ -35,6 +35,7 @@ use crate::records::outcome::Outcome;
 use crate::records::people::{AccessToken, Change, People};
 use crate::records::services::Offers;
 use crate::records::settings::Registry;
+use crate::records::usage::UsageLedger;
 
 /// The snapshot has a protocol version that this program does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -151,6 +152,9 @@ pub struct State {
     /// The registries of each workspace that has any, by their hosts.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) registries: BTreeMap<WorkspaceId, BTreeMap<String, Registry>>,
+    /// The resources that applications have used.
+    #[serde(default, skip_serializing_if = "UsageLedger::is_empty")]
+    pub(crate) usage: UsageLedger,
     /// The audit log, newest last.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
     pub(crate) changes: VecDeque<Change>,

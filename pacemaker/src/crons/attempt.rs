@@ -9,13 +9,15 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use common::application::CronMethod;
+use common::application::{CronMethod, renewal};
 use common::id::{InstanceId, RunId};
 use common::time::Span;
 use http::Method;
+use pacemaker_client::Waker;
 use pacemaker_core::crons::{CronCall, CronTarget};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::blobs::{CronLogs, LogWriter};
 use crate::crash_point::{Crash, CrashPoint};
@@ -188,14 +190,15 @@ impl Caller {
         let Attempt {
             call,
             targets,
-            send_by,
+            mut send_by,
             may_send,
         } = attempt;
-        let connecting = self.connect(call.run, &targets, send_by, seen);
+        let connecting = self.connect(call.run, &targets, &mut send_by, seen);
         let (target, _taken, stream) = match connecting.await {
             Ok(connected) => connected,
             Err(said) => return said,
         };
+        let _awake = self.keep_awake(target);
         let (mut origin, mut next) = prepare(&call);
         let key = origin.key.as_ref();
         origin.key = key.map(|key| self.one_offs.sealer.cron_key(key));
@@ -253,17 +256,42 @@ impl Caller {
         (CronResult::Failed, words)
     }
 
+    /// Waits until an instance is awake. Returns the time until it must be asked again; none if it never sleeps.
+    async fn wake(&self, target: CronTarget) -> Option<Duration> {
+        let sleep = self
+            .one_offs
+            .replica
+            .read(|state| state.sleep_of(target.instance))?;
+        let waker = Waker::new(self.one_offs.nodes.clone(), &self.one_offs.node_token);
+        waker.wake(target.instance, target.address, &sleep).await;
+        Some(renewal(sleep.after).duration())
+    }
+
+    /// Keeps an instance awake until the result is dropped.
+    fn keep_awake(&self, target: CronTarget) -> AbortOnDropHandle<()> {
+        let caller = self.clone();
+        AbortOnDropHandle::new(tokio::spawn(async move {
+            while let Some(pause) = caller.wake(target).await {
+                tokio::time::sleep_until(tokio::time::Instant::now() + pause).await;
+            }
+        }))
+    }
+
     /// Connects to an instance, or to another one if that fails.
     async fn connect(
         &self,
         run: RunId,
         targets: &[CronTarget],
-        send_by: SendBy,
+        send_by: &mut SendBy,
         seen: &mut AttemptProgress,
     ) -> Result<(CronTarget, CallGuard, TcpStream), Said> {
         let mut tried = Vec::new();
         let mut refusals = String::new();
         while let Some((target, taken)) = self.choice.take(run, targets, &tried) {
+            if !send_by.is_past() && self.wake(target).await.is_some() {
+                // The attempt's timeout includes the start, and `may_send` still notices another leader.
+                *send_by = SendBy::begin(self.wall, self.wall.now());
+            }
             let left = send_by.left();
             if left.is_zero() {
                 break;

@@ -7,6 +7,7 @@ use common::api::applications::{RebuildRequest, SuggestedService};
 use common::api::{CopyRequest, DeployRequest, JobStarted, NoQuery};
 use common::application::{Limits, ServiceSpec, VersionSpec};
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
+use common::keep::KeptPath;
 use common::manifest::{Checked, MANIFEST_MAX_BYTES, Notice};
 use common::protocol::ProtocolVersion;
 use common::rights::UserRole;
@@ -23,7 +24,7 @@ use crate::http::extract::Key;
 use crate::http::workspaces::odd_outcome;
 use crate::http::{images, keep, packages, suggested_services};
 
-use crate::repositories::PREVIEW_OF;
+use common::workspace::{HOSTNAMES_KEY, PREVIEW_OF};
 use pacemaker_core::records::people::Scope;
 
 /// What to deploy, and where.
@@ -41,6 +42,8 @@ struct DeploymentOptions {
     unless_unchanged: bool,
     /// True to resolve the tags of images again, and to refuse the deployment if that changes nothing.
     pulls: bool,
+    /// The application that is being published, whose settings and kept paths the version gets.
+    original: Option<ApplicationId>,
     suggested_services: Vec<SuggestedService>,
 }
 
@@ -67,6 +70,7 @@ pub(crate) async fn create(
             clean: body.clean,
             unless_unchanged: body.unless_unchanged,
             pulls: false,
+            original: None,
             suggested_services: body.suggested_services,
         },
     };
@@ -96,6 +100,7 @@ pub(crate) async fn copy(
         what,
         options: DeploymentOptions {
             promote: true,
+            original: Some(call.path).filter(|_| call.body.with_settings),
             ..DeploymentOptions::default()
         },
     };
@@ -211,8 +216,9 @@ async fn deploy(api: &Api, caller: &Caller, key: Key, order: Deployment) -> ApiR
         .read(|state| keep_quantities(state, &workspace, &mut spec, &checked.scaled));
     let mut notices = checked.notices;
     notices.extend(pin_images(api, (&workspace, &what), &mut spec, &options).await?);
+    let paths = paths_to_suggest(api, caller, (&workspace, &mut spec), (&what, &options)).await?;
     let suggested_paths = keep::SuggestedPaths {
-        paths: &what.suggested_keep,
+        paths: &paths,
         has_database: !options.suggested_services.is_empty() || what.package.is_some(),
     };
     if is_second {
@@ -234,8 +240,10 @@ async fn deploy(api: &Api, caller: &Caller, key: Key, order: Deployment) -> ApiR
     if let Some(prepare) = &mut spec.prepare {
         prepare.is_clean = options.clean;
     }
-    api.replica
-        .read(|state| drop_hostnames_of_preview(state, &workspace, &mut spec));
+    notices.extend(
+        api.replica
+            .read(|state| drop_hostnames(state, &workspace, &mut spec)),
+    );
     notices.extend(keep::complete(api, &workspace, &mut spec, suggested_paths).await?);
     leave_out_newer(&mut spec, release);
     let command = key.once(Command::Deploy(Deploy {
@@ -248,8 +256,30 @@ async fn deploy(api: &Api, caller: &Caller, key: Key, order: Deployment) -> ApiR
         revision: what.revision.filter(|_| is_second),
         package: what.package.filter(|_| is_second),
         origin: what.origin.filter(|_| release >= ProtocolVersion::THIRD),
+        settings_of: options.original,
     }));
     job_started(&api.propose(command).await?, notices)
+}
+
+/// The paths that a version may keep. A published one keeps those of its original in any case, because their files follow.
+async fn paths_to_suggest(
+    api: &Api,
+    caller: &Caller,
+    (workspace, spec): (&WorkspaceStub, &mut VersionSpec),
+    (what, options): (&Deployed, &DeploymentOptions),
+) -> ApiResult<Vec<KeptPath>> {
+    if options.original.is_none() {
+        return suggested_services::share_media(
+            api,
+            caller,
+            (workspace, spec),
+            &what.suggested_keep,
+        )
+        .await;
+    }
+    let kept = spec.keep_also(&what.suggested_keep);
+    kept.map_err(|error| Failure::bad_request("invalid", error.to_string()))?;
+    Ok(Vec::new())
 }
 
 /// Pins the images of a version. A request for newer ones is refused if there are none.
@@ -285,20 +315,33 @@ async fn pin_images(
     Ok(notices)
 }
 
-/// The hostnames in the manifest of a preview belong to the application that the pull request changes.
-fn drop_hostnames_of_preview(state: &State, workspace: &WorkspaceStub, spec: &mut VersionSpec) {
-    if state
+/// Removes the manifest's hostnames in a workspace that allows none, so that one manifest works in all workspaces. Those
+/// of a preview belong to the application that the pull request changes.
+fn drop_hostnames(
+    state: &State,
+    workspace: &WorkspaceStub,
+    spec: &mut VersionSpec,
+) -> Option<Notice> {
+    let own = state
         .workspaces()
-        .iter()
-        .any(|one| one.stub == *workspace && one.tags.contains_key(PREVIEW_OF))
-    {
-        for instance_type in &mut spec.instance_types {
-            instance_type.hostnames.clear();
-        }
+        .into_iter()
+        .find(|one| one.stub == *workspace)?;
+    if !own.policy.forbids_domains && !own.tags.contains_key(PREVIEW_OF) {
+        return None;
     }
+    let dropped = spec
+        .instance_types
+        .iter_mut()
+        .flat_map(|one| std::mem::take(&mut one.hostnames))
+        .count();
+    (dropped > 0 && own.policy.forbids_domains).then(|| Notice {
+        line: 1,
+        path: HOSTNAMES_KEY.to_owned(),
+        message: format!("workspace `{workspace}` allows no custom domains, so the manifest's `hostnames` are left out"),
+    })
 }
 
-/// Gives the `scaled` types the number of instances that they have now.
+/// Gives the `scaled` types, and those with `scale`, the number of instances that they have now.
 fn keep_quantities(
     state: &State,
     workspace: &WorkspaceStub,
@@ -308,10 +351,14 @@ fn keep_quantities(
     for instance_type in spec
         .instance_types
         .iter_mut()
-        .filter(|one| scaled.contains(&one.name))
+        .filter(|one| scaled.contains(&one.name) || one.scale.is_some())
     {
         let before = state.quantity_of((workspace, &spec.application), &instance_type.name);
-        instance_type.quantity = before.unwrap_or(instance_type.quantity);
+        let quantity = before.unwrap_or(instance_type.quantity);
+        instance_type.quantity = instance_type
+            .scale
+            .as_ref()
+            .map_or(quantity, |scale| scale.nearest(quantity));
     }
 }
 

@@ -3,12 +3,15 @@
 //! Only an application without a current version gets them. A running one has its data somewhere already, and a new
 //! `DATABASE_URL` would hide it.
 
+use std::path::Path;
+
 use common::api::applications::SuggestedService;
 use common::application::{ServiceSpec, VersionSpec};
 use common::credentials::usual_variables;
-use common::id::WorkspaceStub;
+use common::id::{ServiceName, WorkspaceStub};
+use common::keep::KeptPath;
 use common::manifest::{Notice, service};
-use common::project::{SERVICE_VARIABLES_MAX_BYTES, SERVICES_KEY, SERVICES_MAX};
+use common::project::{LINK_MEDIA, MEDIA, SERVICE_VARIABLES_MAX_BYTES, SERVICES_KEY, SERVICES_MAX};
 use common::secret::Hidden;
 use pacemaker_core::State;
 use pacemaker_core::command::{AddService, Command};
@@ -129,6 +132,67 @@ fn lacks(
             }) || usual_variables(plugin).any(|usual| usual == name.as_str())
         });
     !has_service && !has_setting
+}
+
+/// Puts the uploads of a new 30loops application on shared storage, if there is any. Its startup commands link to it.
+/// Returns the suggested paths that are left to keep.
+pub(super) async fn share_media(
+    api: &Api,
+    caller: &Caller,
+    (workspace, spec): (&WorkspaceStub, &VersionSpec),
+    suggested: &[KeptPath],
+) -> ApiResult<Vec<KeptPath>> {
+    let (media, others): (Vec<_>, Vec<_>) = suggested
+        .iter()
+        .cloned()
+        .partition(|path| path.path() == Path::new(MEDIA));
+    let mut commands = spec
+        .instance_types
+        .iter()
+        .flat_map(|one| &one.startup)
+        .flat_map(|script| &script.commands);
+    let (offer, is_new, is_shared) = api.replica.read(|state| {
+        let application = state.deployed_to(workspace, &spec.application);
+        let is_shared = application.is_some_and(|one| {
+            one.attached
+                .iter()
+                .any(|service| service.name.as_str() == MEDIA)
+        });
+        let is_kept =
+            application.is_some_and(|one| !one.versions.is_empty() || !one.keep.is_empty());
+        (state.shared_storage_for(workspace), !is_kept, is_shared)
+    });
+    let service = offer
+        .zip(ServiceName::parse(MEDIA).ok())
+        .filter(|_| is_new && !is_shared);
+    if media.is_empty() || !commands.any(|command| command == LINK_MEDIA) {
+        return Ok(suggested.to_vec());
+    }
+    let Some((plugin, name)) = service else {
+        return Ok(if is_shared {
+            others
+        } else {
+            suggested.to_vec()
+        });
+    };
+    let service = ServiceSpec {
+        name,
+        plugin,
+        parameters: Hidden::default(),
+        env: [].into(),
+        extensions: Vec::new(),
+    };
+    add(
+        api,
+        caller,
+        AddService {
+            workspace: workspace.clone(),
+            application: spec.application.clone(),
+            service,
+        },
+    )
+    .await?;
+    Ok(others)
 }
 
 /// Adds a service before a deployment.

@@ -6,7 +6,8 @@ use crate::http::{
     cluster_backups, crons, disks, dns, domains, git, hostnames, imports, jobs, join, keep,
     log_drains, log_search, moves, nodes, notifications, offers, packages, people, recovery,
     registries, replicas, reports, repositories, routes, runs, runtimes, second_factor, services,
-    sessions, settings, ssh_keys, statistics, tokens, upgrades, user_tokens, why, workspaces,
+    sessions, settings, ssh_keys, statistics, tokens, upgrades, usage, user_tokens, why,
+    workspaces,
 };
 
 /// All endpoints.
@@ -15,6 +16,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         cluster::endpoints,
         cluster_backups::endpoints,
         workspaces::endpoints,
+        usage::endpoints,
         why::endpoints,
         routes::endpoints,
         runtimes::endpoints,

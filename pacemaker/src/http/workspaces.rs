@@ -2,14 +2,18 @@
 
 use std::sync::Arc;
 
-use common::api::workspaces::{CREATE, DELETE, LIMIT, LIST, QUOTA, QuotaView};
+use common::api::workspaces::{
+    CHANGE, CREATE, DELETE, LIMIT, LIST, QUOTA, QuotaView, WorkspaceChange,
+};
 use common::api::{CreateWorkspace, NoQuery};
 use common::id::WorkspaceStub;
 use common::rights::UserRole;
 use common::workspace::{Workspace, WorkspaceLimits};
 use http::StatusCode;
 use pacemaker_core::State;
-use pacemaker_core::command::{self, Command, DeleteWorkspace, LimitWorkspace, Outcome};
+use pacemaker_core::command::{
+    self, ChangeWorkspace, Command, DeleteWorkspace, LimitWorkspace, Outcome,
+};
 
 use crate::http::Api;
 use crate::http::authentication::Caller;
@@ -24,6 +28,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed(&DELETE, remove),
         typed(&QUOTA, quota),
         typed(&LIMIT, limit),
+        typed(&CHANGE, change),
     ]
 }
 
@@ -86,22 +91,40 @@ async fn limit(
     api: Arc<Api>,
     call: Call<WorkspaceStub, NoQuery, WorkspaceLimits>,
 ) -> ApiResult<()> {
-    // A role for a workspace does not allow changing its limits.
-    if let Some(user) = call.caller.user() {
-        let rights = &user.holder.rights;
-        api.replica.read(
-            |state| match state.allows(rights, UserRole::Admin, Scope::Cluster) {
-                true => Ok(()),
-                false => Err(user.lacks(state, UserRole::Admin, Some(Scope::Cluster))),
-            },
-        )?;
-    }
+    check_administrator(&api, &call.caller)?;
     let command = Command::LimitWorkspace(LimitWorkspace {
         workspace: call.path,
         limits: call.body,
     });
     api.propose(call.key.once(command)).await?;
     Ok(())
+}
+
+async fn change(
+    api: Arc<Api>,
+    call: Call<WorkspaceStub, NoQuery, WorkspaceChange>,
+) -> ApiResult<()> {
+    if call.body.policy.is_some() {
+        check_administrator(&api, &call.caller)?;
+    }
+    let command = Command::ChangeWorkspace(ChangeWorkspace {
+        workspace: call.path,
+        change: call.body,
+    });
+    api.propose(call.key.once(command)).await.map(drop)
+}
+
+/// A role for a workspace does not allow changing its limits or its policy.
+fn check_administrator(api: &Api, caller: &Caller) -> ApiResult<()> {
+    let Some(user) = caller.user() else {
+        return Ok(());
+    };
+    api.replica.read(|state| {
+        let is_allowed = state.allows(&user.holder.rights, UserRole::Admin, Scope::Cluster);
+        is_allowed
+            .then_some(())
+            .ok_or_else(|| user.lacks(state, UserRole::Admin, Some(Scope::Cluster)))
+    })
 }
 
 /// An `Idempotency-Key` was already used for a different request.

@@ -182,6 +182,7 @@ fn repetition(state: &State, id: ApplicationId) -> Option<(Deploy, BTreeSet<Stri
         revision: version.revision.clone(),
         package: None,
         origin: None,
+        settings_of: None,
     };
     Some((deploy, followed(application)))
 }

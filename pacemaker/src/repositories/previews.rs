@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
+use common::workspace::PREVIEW_OF;
 use pacemaker_core::State;
 use pacemaker_core::applications::DueFetch;
 use pacemaker_core::command::{
@@ -15,8 +16,6 @@ use super::{Repositories, RetryReason};
 use crate::duties::{AttemptOutcome, Duty};
 use pacemaker_core::records::people::Scope;
 
-/// A tag of these workspaces: the application that the pull request changes.
-pub(crate) const PREVIEW_OF: &str = "pull_request_of";
 /// The workspace that does not appear in the names of others.
 const DEFAULT_WORKSPACE: &str = "default";
 /// The longest name of a workspace in hostnames.
@@ -68,21 +67,17 @@ impl Repositories {
                 state.place_of_deployment(stub, name),
                 Some(Scope::Workspace(_))
             );
-            let application = state.applications().get(&due.application)?;
-            is_new.then(|| application.settings().clone())
+            state
+                .settings_to_copy(due.application, stub)
+                .filter(|_| is_new)
         });
-        let Some(settings) = settings else {
-            return Ok(());
-        };
-        let mut changes: BTreeMap<Option<InstanceTypeName>, SettingChanges> = BTreeMap::new();
-        for (instance_type, variable, value) in settings.iter() {
-            let own = changes.entry(instance_type.cloned()).or_default();
-            own.insert(variable.clone(), Some(value.clone()));
+        match settings {
+            Some(settings) => self
+                .propose(Command::ChangeSettings(settings))
+                .await
+                .map(drop),
+            None => Ok(()),
         }
-        if changes.is_empty() {
-            return Ok(());
-        }
-        self.change_settings(stub, name, changes).await
     }
 
     async fn change_settings(

@@ -17,7 +17,7 @@ use std::convert::Infallible;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use common::time::Span;
 use http::header::{CONNECTION, STRICT_TRANSPORT_SECURITY};
@@ -186,11 +186,15 @@ async fn exchange(
             record.retry();
             failed.attempts = retries;
         }
-        let chosen = match backends::choose(worker, record, &prepared.name, &failed).await {
+        let mut chosen = match backends::choose(worker, record, prepared, &failed).await {
             Ok(chosen) => chosen,
             // If no other backend is left, report why the last one failed.
             Err(refusal) => return Err(last.unwrap_or(refusal)),
         };
+        if chosen.backend.may_sleep() {
+            Box::pin(chosen.backend.wake()).await;
+            chosen.at = Instant::now();
+        }
         if let Some(proxy_secret) = record.proxy_secret() {
             prepared.outgoing.add_proxy_secret(proxy_secret.clone());
         }

@@ -9,16 +9,18 @@ use std::sync::Arc;
 
 use common::application::{HttpsSpec, TimeoutsSpec};
 use common::id::{ApplicationId, Generation, InstanceId, InstanceTypeName, VersionNumber};
-use common::routing_table::{API_LABEL, Route, RoutingTable};
+use common::routing_table::{API_LABEL, Route, RoutingTable, is_below};
 use common::statistics::Subject;
 use common::time::Span;
 use http::HeaderValue;
+use pacemaker_client::Waker;
 use tokio::sync::Notify;
 
 use crate::config::ApiProxy;
 use crate::statistics::tally::{Tallies, TallySender};
 use crate::statistics::{RetiredCounters, RouteLabels, RouteStatistics};
 use crate::upstream::backend::Backend;
+use crate::upstream::sleep::AwakeLease;
 
 /// The timeout for the API. It checks everything that is pushed before it starts to respond.
 const API_ANSWERS_WITHIN: Span = Span::seconds(600);
@@ -39,6 +41,19 @@ pub(crate) struct CompiledRoute {
     pub(crate) hsts: Option<HeaderValue>,
     /// The secret for the local API proxy.
     pub(crate) proxy_secret: Option<HeaderValue>,
+    /// The routes for some paths, longer ones before those that they begin with.
+    paths: Box<[(Box<str>, Arc<Self>)]>,
+}
+
+impl CompiledRoute {
+    /// The route for a path of this hostname. `path` is only called if that matters.
+    pub(crate) fn for_path<'a>(self: &Arc<Self>, path: impl Fn() -> &'a str) -> &Arc<Self> {
+        let own = self
+            .paths
+            .iter()
+            .find(|(prefix, _)| is_below(path(), prefix));
+        own.map_or(self, |(_, route)| route)
+    }
 }
 
 /// A complete routing table, ready to be searched.
@@ -113,7 +128,9 @@ fn to_api(api_proxy: SocketAddr) -> Route {
             version: VersionNumber(0),
             address: api_proxy,
             is_overloaded: false,
+            sleep: None,
         }],
+        paths: BTreeMap::new(),
         hold: false,
         lacks_data: false,
         timeouts: TimeoutsSpec {
@@ -139,6 +156,8 @@ pub(crate) struct Registry {
     numbers: u64,
     /// The local API proxy.
     api_proxy: Option<ApiProxy>,
+    /// Wakes the backends that sleep.
+    pub(crate) waker: Option<Waker>,
 }
 
 #[derive(Debug)]
@@ -161,6 +180,7 @@ impl Registry {
             slots: 0,
             numbers: 0,
             api_proxy: None,
+            waker: None,
         }
     }
 
@@ -227,6 +247,15 @@ impl Registry {
             .iter()
             .map(|backend| self.backend(route, backend))
             .collect();
+        let paths = route.paths.iter().rev();
+        let paths = paths
+            .map(|(prefix, route)| {
+                (
+                    prefix.as_str().into(),
+                    Arc::new(self.compile_route(route, statistics)),
+                )
+            })
+            .collect();
         let key = (route.application, route.instance_type.clone());
         let counters = statistics.entry(key).or_insert_with_key(|key| {
             self.statistics.get(key).cloned().unwrap_or_else(|| {
@@ -244,6 +273,7 @@ impl Registry {
             redirects: route.https.redirect,
             hsts: route.https.hsts.map(hsts),
             proxy_secret: None,
+            paths,
         }
     }
 
@@ -270,13 +300,17 @@ impl Registry {
             self.slots - 1
         });
         self.numbers += 1;
-        let backend = Arc::new(Backend::new(
+        let tallies = self.tallies(route, Some(source));
+        let mut backend = Backend::new(
             self.numbers,
             slot,
             source,
-            self.tallies(route, Some(source)),
+            tallies,
             Arc::clone(&self.report),
-        ));
+        );
+        let sleep = source.sleep.clone().zip(self.waker.clone());
+        backend.lease = sleep.map(|(sleep, waker)| Box::new(AwakeLease::new(sleep, waker)));
+        let backend = Arc::new(backend);
         self.backends.insert(
             key,
             KnownBackend {
@@ -325,6 +359,14 @@ impl Registry {
         present.chain(self.former.iter()).cloned().collect()
     }
 
+    /// The backends that might fall asleep although they have requests in flight.
+    pub(crate) fn busy_sleepers(&self) -> Vec<Arc<Backend>> {
+        let all = self.backends.values().map(|known| &known.backend);
+        all.filter(|backend| backend.in_flight() > 0 && backend.may_sleep())
+            .cloned()
+            .collect()
+    }
+
     /// Requests in flight to any backend.
     pub(crate) fn in_flight(&self) -> u64 {
         self.backends
@@ -352,12 +394,14 @@ mod tests {
                     version: VersionNumber(1),
                     address: SocketAddr::from(([127, 0, 0, 1], 20_000)),
                     is_overloaded: false,
+                    sleep: None,
                 })
                 .collect(),
             hold: false,
             lacks_data: false,
             timeouts: TimeoutsSpec::default(),
             https: HttpsSpec::default(),
+            paths: [].into(),
         }
     }
 

@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 
 use crate::statistics::tally::Tallies;
 use crate::upstream::reach::Reachability;
+use crate::upstream::sleep::AwakeLease;
 
 /// One instance at one address.
 #[derive(Debug)]
@@ -28,6 +29,8 @@ pub(crate) struct Backend {
     pub(crate) reach: Reachability,
     /// Request counts for the node's statistics.
     pub(crate) tallies: Tallies,
+    /// Set if it sleeps while it gets no requests.
+    pub(crate) lease: Option<Box<AwakeLease>>,
     in_flight: AtomicU64,
     is_leaving: AtomicBool,
     is_overloaded: AtomicBool,
@@ -36,6 +39,17 @@ pub(crate) struct Backend {
 }
 
 impl Backend {
+    /// True if [`wake`](Self::wake) must be called before a request.
+    pub(crate) fn may_sleep(&self) -> bool {
+        self.lease.as_ref().is_some_and(|lease| lease.is_over())
+    }
+
+    /// Waits until the instance runs, or cannot be started.
+    pub(crate) async fn wake(&self) {
+        if let Some(lease) = &self.lease {
+            lease.renew(self.instance, self.address).await;
+        }
+    }
     pub(crate) fn new(
         number: u64,
         slot: usize,
@@ -51,6 +65,7 @@ impl Backend {
             address: source.address,
             reach: Reachability::default(),
             tallies,
+            lease: None,
             in_flight: AtomicU64::new(0),
             is_leaving: AtomicBool::new(false),
             is_overloaded: AtomicBool::new(source.is_overloaded),

@@ -168,10 +168,12 @@ pub(crate) fn route(backends: &[(u64, SocketAddr)]) -> Route {
                 version: VersionNumber(1),
                 address: *address,
                 is_overloaded: false,
+                sleep: None,
             })
             .collect(),
         hold: false,
         lacks_data: false,
+        paths: [].into(),
         timeouts: TimeoutsSpec::default(),
         https: HttpsSpec::default(),
     }

@@ -1,6 +1,6 @@
 //! Starts the three roles of a `pm dev`, in an order that keeps applications available.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -205,6 +205,7 @@ impl Start<'_> {
             self.client.clone(),
         );
         config.ports = self.settings.instance_ports.0.clone();
+        config.node_tags.clone_from(&self.settings.tags);
         config.sandboxes = self.settings.sandboxes.clone();
         config.token_hashes = self.token_hashes();
         // No other node could start an exclusive instance, so applications may keep running while the pacemaker is
@@ -238,8 +239,8 @@ impl Start<'_> {
             roles: BTreeSet::from([Role::Pacemaker, Role::Heart, Role::Router]),
             address: IpAddr::V4(Ipv4Addr::LOCALHOST),
             api: format!("http://{}", self.api),
-            tags: BTreeMap::new(),
-            zone: None,
+            tags: self.settings.tags.clone(),
+            zone: self.settings.zone.clone(),
             runtimes: heart::runtime::offered(),
             builds: common::node::BuildCapacity::default(),
         }

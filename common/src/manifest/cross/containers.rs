@@ -52,7 +52,15 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
     }
 }
 
-fn is_image(instance: &Node) -> bool {
+pub(super) fn is_private(instance: &Node) -> bool {
+    instance
+        .get("public")
+        .and_then(Node::scalar)
+        .and_then(Scalar::boolean)
+        == Some(false)
+}
+
+pub(super) fn is_image(instance: &Node) -> bool {
     instance
         .get("runtime")
         .and_then(|runtime| runtime.get("plugin")?.text())
@@ -65,11 +73,6 @@ fn check_type(instance: &Node, path: &Path, faults: &mut Faults) {
             faults.push(entry.place, &path.key(key), message);
         }
     };
-    let is_private = instance
-        .get("public")
-        .and_then(Node::scalar)
-        .and_then(Scalar::boolean)
-        == Some(false);
     let has_network = is_image(instance) || instance.get("port").is_some();
     let parameters = instance
         .get("runtime")
@@ -83,7 +86,7 @@ fn check_type(instance: &Node, path: &Path, faults: &mut Faults) {
     );
     refuse(
         "hostnames",
-        is_private,
+        is_private(instance),
         "a type with `public: false` has no hostnames",
     );
     refuse(

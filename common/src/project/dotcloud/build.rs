@@ -19,6 +19,7 @@ pub(super) fn add(services: &[Service], source: &Source<'_>, draft: &mut Draft) 
     draft.prepare.extend(hook("prebuild"));
     add_python(services, source, draft);
     for service in services {
+        add_pear(service, source, draft);
         for command in installs(service, source) {
             let command = inside(&service.directory, &command, &service.why);
             if !draft.prepare.iter().any(|known| known.text == command.text) {
@@ -37,6 +38,27 @@ pub(super) fn add(services: &[Service], source: &Source<'_>, draft: &mut Draft) 
     draft.prepare.extend(hook("postbuild"));
 }
 
+/// The `requirements` of PHP are packages of PEAR and PECL, which Debian names like `php-mail-mime`.
+fn add_pear(service: &Service, source: &Source<'_>, draft: &mut Draft) {
+    for package in service
+        .requirements
+        .iter()
+        .filter(|_| service.kind == ServiceKind::Php)
+    {
+        let name = package
+            .rsplit('/')
+            .next()
+            .and_then(|name| name.split('-').next())
+            .unwrap_or_default()
+            .to_ascii_lowercase();
+        let name = name
+            .trim_start_matches("pecl_")
+            .replace('_', "-")
+            .replace("phpredis", "redis");
+        super::super::apt::add(&format!("php-{name}"), &service.why, source, draft);
+    }
+}
+
 /// Installs the packages of a service: first those that its files name, then those in its configuration.
 fn installs(service: &Service, source: &Source<'_>) -> Vec<String> {
     let (file, all, one) = match service.kind {
@@ -49,7 +71,7 @@ fn installs(service: &Service, source: &Source<'_>) -> Vec<String> {
         ServiceKind::Php => (
             "composer.json",
             "composer install --no-dev --no-interaction",
-            "composer require --no-interaction ",
+            "",
         ),
         ServiceKind::Perl => (
             "Makefile.PL",
@@ -65,6 +87,7 @@ fn installs(service: &Service, source: &Source<'_>) -> Vec<String> {
     let others = service
         .requirements
         .iter()
+        .filter(|_| service.kind != ServiceKind::Php)
         .map(|package| format!("{one}{package}"));
     first.chain(others).collect()
 }

@@ -159,6 +159,7 @@ fn serves(text: &str, path: &str, uri: &str) -> bool {
         package: None,
         data: None,
         php: None,
+        mounts: Vec::new(),
     });
     let visitor = Visitor {
         address: "10.1.2.3".parse().unwrap(),

@@ -65,6 +65,7 @@ async fn site() -> Option<Site> {
         package: None,
         data: None,
         php: Some(manager),
+        mounts: Vec::new(),
     };
     Some(Site::serve(project, site).await)
 }
@@ -196,6 +197,7 @@ async fn a_manager_that_does_not_start_is_an_error_at_once() {
         package: None,
         data: None,
         php: Some("/bin/false".into()),
+        mounts: Vec::new(),
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
 
@@ -238,6 +240,7 @@ async fn rules_lead_to_pages_and_never_to_their_source() {
         package: None,
         data: Some(data.path().canonicalize().unwrap()),
         php: Some(manager),
+        mounts: Vec::new(),
     };
     let site = Site::serve(project, site).await;
 

@@ -69,6 +69,14 @@ impl Http {
         Ok(Self::Node(Arc::new(connections)))
     }
 
+    /// The node's identity, if this pool presents one.
+    pub(crate) fn tls(&self) -> Option<&Tls> {
+        match self {
+            Self::Fixed(_) => None,
+            Self::Node(connections) => Some(&connections.tls),
+        }
+    }
+
     /// The current pool; a server would reject an expired identity.
     pub(crate) fn current(&self) -> Result<reqwest::Client, Error> {
         let connections = match self {

@@ -57,6 +57,9 @@ pub struct Deploy {
     /// Where the source comes from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Origin>,
+    /// The application of another workspace whose settings the version gets, as far as it lacks them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settings_of: Option<ApplicationId>,
 }
 
 /// What is needed to deploy a version again somewhere else.
@@ -118,6 +121,7 @@ impl LogCommand for Deploy {
             revision,
             package,
             origin,
+            settings_of,
         } = self;
         let is_new = revision.is_some() || package.is_some();
         Feature::newest([
@@ -125,6 +129,7 @@ impl LogCommand for Deploy {
             origin
                 .is_some()
                 .then_some(Feature::third("the origin of a source")),
+            settings_of.map(|_| Feature::third("publishing with settings")),
             needs_of_version(spec),
         ])
     }
@@ -140,16 +145,7 @@ impl LogCommand for Deploy {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let state = &*change.state;
-        let Some(workspace) = state.workspace_by_stub(&self.workspace) else {
-            return Err(reject(
-                RejectionCode::WorkspaceNotFound,
-                format!(
-                    "there is no workspace `{0}`: `pm workspace create {0}` creates it",
-                    self.workspace
-                ),
-            ));
-        };
-        let workspace = workspace.id;
+        let workspace = state.find_workspace(&self.workspace)?.id;
         let source = find_package(state, &self.source)?;
         let built = self.package.as_ref();
         let built = built
@@ -195,6 +191,9 @@ impl LogCommand for Deploy {
             Application::new(&state.counters, workspace, self.spec.application.clone())
         });
         let (mut application, mut version) = self.draft(application, (source, built), change);
+        if version.spec != self.spec {
+            check_offered(change.state, &version.spec)?;
+        }
         change.state.check_data(&application, &version)?;
         application.check_keep(&version)?;
         change.state.bind_to_files(&mut application, &mut version)?;
@@ -229,13 +228,19 @@ impl Deploy {
         application.last_version = application.last_version.saturating_add(1);
         let unbuilt = self.spec.prepare.is_none().then(|| source.clone());
         let package = built.or(unbuilt);
-        let settings = application.settings().clone();
+        let mut settings = application.settings().clone();
+        if let Some(copy) = self
+            .settings_of
+            .and_then(|source| change.state.settings_to_copy(source, &self.workspace))
+        {
+            copy.put_into(&mut settings);
+        }
         let version = Version {
             id: VersionId(change.state.counters.version.saturating_add(1)),
             number: VersionNumber(application.last_version),
             repeats: None,
             former_hostname: None,
-            spec: self.spec.clone(),
+            spec: change.state.with_workspace(&application, &self.spec),
             manifest: self.manifest.clone(),
             source,
             state: if package.is_some() {
@@ -291,6 +296,7 @@ impl Transition<'_> {
         self.state.applications.insert(id, application);
         if let Some(application) = self.application(id) {
             application.versions.insert(version.number, version);
+            application.expires = None;
         }
         for name in claimed {
             self.state.claims.insert(name, id);

@@ -48,6 +48,7 @@ impl LogCommand for AddDomain {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let (id, name) = (self.application, &self.name);
         let application = find(change, id)?;
+        change.state.check_domains_allowed(application)?;
         check_name(change.state, application, name)?;
         check_chosen(change.state, application, name)?;
         check_parents(change.state, application, name)?;

@@ -30,6 +30,7 @@ impl State {
             Some(format!("the data of `{}` is missing: {why}", service.name))
         });
         let mut lines: Vec<String> = lost.collect();
+        lines.extend(self.expiry_in_words(application));
         if let Some(job) = self.running_job(application) {
             lines.push(self.job_sentence(job));
             lines.extend(self.waits_of_job(job, sightings));
@@ -184,6 +185,9 @@ impl State {
                     spec.name
                 ),
             });
+        }
+        if application.current == Some(version.number) {
+            lines.extend(self.demand_in_words(application, version, spec));
         }
         lines
     }

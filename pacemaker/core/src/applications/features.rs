@@ -60,6 +60,10 @@ fn needs_of_instance_type(spec: &InstanceTypeSpec) -> Option<Feature> {
     let InstanceTypeSpec {
         name: _,
         quantity: _,
+        scale,
+        sleep,
+        directory,
+        static_files,
         runtime,
         sandbox,
         startup: _,
@@ -83,6 +87,10 @@ fn needs_of_instance_type(spec: &InstanceTypeSpec) -> Option<Feature> {
         (
             runtime.image().is_some() || !sandbox.is_usual(),
             Feature::third("images, `apt`, `port` and `public`"),
+        ),
+        (
+            scale.is_some() || sleep.is_some() || directory.is_some() || static_files.is_some(),
+            Feature::third("`scale`, `sleep`, `static` and `directory`"),
         ),
         (*leased, Feature::third("leases for `exclusive: true`")),
         (!timeouts.is_usual(), Feature::second("`timeouts`")),

@@ -16,7 +16,7 @@ const NAMED_MAX: usize = 20;
 
 impl Application {
     /// True if one of its processes may have written to its directories.
-    pub(super) fn may_have_written(&self) -> bool {
+    pub(crate) fn may_have_written(&self) -> bool {
         let mut versions = self.versions.values();
         self.has_files || versions.any(|version| !version.instances.is_empty())
     }

@@ -80,7 +80,10 @@ impl Transition<'_> {
         let application = self.state.find_application(id)?;
         check_idle(application)?;
         check_room(application)?;
-        check_offered(self.state, &version.spec)?;
+        check_offered(
+            self.state,
+            &self.state.with_workspace(application, &version.spec),
+        )?;
         self.state.check_instances(wanted_instances(version))?;
         let crons = crons_of(&version.spec);
         self.state.check_crons(Some(application), crons)?;
@@ -98,6 +101,7 @@ impl Transition<'_> {
             number: VersionNumber(application.last_version),
             repeats: version.repeats.or(Some(version.number)),
             former_hostname: None,
+            spec: self.state.with_workspace(&application, &version.spec),
             state: VersionState::Prepared,
             created: self.now(),
             by: self.by.clone(),

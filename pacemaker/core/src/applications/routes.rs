@@ -14,10 +14,11 @@ use std::net::SocketAddr;
 
 use common::application::InstanceTypeSpec;
 use common::id::{
-    ApplicationId, ApplicationName, Generation, InstanceTypeName, VersionNumber, WorkspaceStub,
+    ApplicationId, ApplicationName, Generation, InstanceId, InstanceTypeName, VersionNumber,
+    WorkspaceStub,
 };
 use common::instance::InstanceState;
-use common::routing_table::{API_LABEL, Backend, Route, RoutingTable};
+use common::routing_table::{API_LABEL, Backend, Route, RoutingTable, Sleep};
 
 use super::domains::{answers, in_manifest};
 use crate::records::applications::{Application, SwitchPhase, Version};
@@ -76,7 +77,7 @@ impl State {
                 if !backends.is_empty()
                     && let Some(name) = self.version_hostname(application, version, instance_type)
                 {
-                    let route = self.route(application, instance_type, backends.clone());
+                    let route = self.route((application, version), instance_type, backends.clone());
                     routes.insert(name, route);
                 }
                 found.insert((version.number, instance_type.name.as_str()), backends);
@@ -90,7 +91,7 @@ impl State {
                     .cloned()
                     .unwrap_or_default();
                 for name in self.current_hostnames(application, version, instance_type) {
-                    let route = self.route(application, instance_type, backends.clone());
+                    let route = self.route((application, version), instance_type, backends.clone());
                     shared
                         .entry(name)
                         .and_modify(|earlier| merge(earlier, &route))
@@ -104,11 +105,32 @@ impl State {
 
     fn route(
         &self,
-        application: &Application,
+        (application, version): (&Application, &Version),
         instance_type: &InstanceTypeSpec,
         backends: Vec<Backend>,
     ) -> Route {
+        let mut paths = BTreeMap::new();
+        for server in &version.spec.instance_types {
+            if let Some(files) = server
+                .static_files
+                .as_ref()
+                .filter(|files| files.of == instance_type.name)
+            {
+                let route = self.route(
+                    (application, version),
+                    server,
+                    self.backends(version, server),
+                );
+                paths.extend(
+                    files
+                        .directories
+                        .keys()
+                        .map(|prefix| (prefix.clone(), route.clone())),
+                );
+            }
+        }
         Route {
+            paths,
             application: application.id,
             application_name: application.name.to_string(),
             workspace: self
@@ -155,17 +177,40 @@ impl State {
         let chosen = choices.into_iter().find(|some| !some.is_empty());
         let chosen = chosen.unwrap_or_default().into_iter();
         chosen
-            .filter_map(|instance| self.backend(instance))
+            .filter_map(|instance| self.backend(instance, instance_type))
             .collect()
     }
 
-    fn backend(&self, instance: &Instance) -> Option<Backend> {
+    /// The heart to ask before an instance gets a request; none if it never sleeps.
+    #[must_use]
+    pub fn sleep_of(&self, instance: InstanceId) -> Option<Sleep> {
+        let instance = self.instances.get(&instance)?;
+        self.sleep(instance, self.type_of(instance)?.1)
+    }
+
+    fn sleep(&self, instance: &Instance, instance_type: &InstanceTypeSpec) -> Option<Sleep> {
+        Some(Sleep {
+            after: instance_type.sleep?,
+            node: instance.node,
+            api: self.nodes.get(&instance.node)?.node.description.api.clone(),
+        })
+    }
+
+    /// True for an instance that its heart has stopped until the next request. It still counts as running.
+    pub(crate) fn is_asleep(&self, instance: &Instance) -> bool {
+        instance.seen.state == InstanceState::Running
+            && instance.seen.pid.is_none()
+            && self.sleep_of(instance.id).is_some()
+    }
+
+    fn backend(&self, instance: &Instance, instance_type: &InstanceTypeSpec) -> Option<Backend> {
         let address = self.brief(instance.node)?.address;
         Some(Backend {
             instance: instance.id,
             version: instance.version,
             address: SocketAddr::new(address, instance.seen.port?),
             is_overloaded: instance.is_overloaded(),
+            sleep: self.sleep(instance, instance_type),
         })
     }
 
@@ -311,6 +356,13 @@ fn merge(earlier: &mut Route, later: &Route) {
         .sort_by_key(|backend| (backend.instance, backend.version));
     earlier.hold = (earlier.hold || later.hold) && earlier.backends.is_empty();
     earlier.lacks_data = earlier.lacks_data && earlier.backends.is_empty();
+    for (prefix, route) in &later.paths {
+        earlier
+            .paths
+            .entry(prefix.clone())
+            .and_modify(|known| merge(known, route))
+            .or_insert_with(|| route.clone());
+    }
 }
 
 #[cfg(test)]
@@ -385,12 +437,14 @@ mod tests {
                     version: VersionNumber(1),
                     address: SocketAddr::from(([10, 0, 0, 1], 20_000)),
                     is_overloaded: false,
+                    sleep: None,
                 })
                 .collect(),
             hold: false,
             lacks_data: false,
             timeouts: TimeoutsSpec::default(),
             https: HttpsSpec::default(),
+            paths: [].into(),
         }
     }
 }

@@ -84,6 +84,7 @@ impl State {
             services: self.services_of(application),
             gone: application.gone.clone(),
             origins: application.origins.clone(),
+            expires: application.expires,
             keep: current
                 .map_or(&application.keep, |one| &one.spec.keep)
                 .clone(),
@@ -126,7 +127,7 @@ impl State {
                 .iter()
                 .filter_map(|id| self.instances.get(id))
                 .filter(|instance| instance.instance_type == spec.name)
-                .map(instance_view)
+                .map(|instance| instance_view(self, instance))
                 .collect(),
         }
     }
@@ -142,7 +143,7 @@ impl State {
     }
 }
 
-fn instance_view(instance: &Instance) -> InstanceView {
+fn instance_view(state: &State, instance: &Instance) -> InstanceView {
     InstanceView {
         id: instance.id,
         node: instance.node,
@@ -163,6 +164,7 @@ fn instance_view(instance: &Instance) -> InstanceView {
         unready: instance.seen.unready.clone(),
         is_overloaded: instance.is_overloaded(),
         is_moving: instance.is_moving,
+        is_asleep: state.is_asleep(instance),
         // Not part of the state: the leader adds it from reports.
         usage: None,
     }

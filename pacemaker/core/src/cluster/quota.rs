@@ -1,7 +1,7 @@
 //! The limits that the applications of a workspace share.
 //!
-//! Usage is what running versions, and those about to run, ask for. The warm version and the second one during a
-//! switch are free.
+//! Usage is what running versions, and those about to run, ask for. The warm version, the second one during a
+//! switch, and the servers of `static` files are free.
 
 use std::collections::BTreeSet;
 
@@ -67,7 +67,12 @@ impl Usage {
     /// The usage of a version at its current scale, without services, which versions share.
     fn of(version: &Version) -> Self {
         let mut usage = Self::default();
-        for spec in &version.spec.instance_types {
+        for spec in version
+            .spec
+            .instance_types
+            .iter()
+            .filter(|spec| spec.static_files.is_none())
+        {
             let count = u64::from(version.quantity(&spec.name));
             let memory = spec.limits.memory.unwrap_or_default();
             usage.instances = usage.instances.saturating_add(count);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use common::id::{WorkspaceId, WorkspaceStub};
-use common::workspace::{Workspace, WorkspaceLimits};
+use common::workspace::{Workspace, WorkspaceLimits, WorkspacePolicy};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -111,6 +111,17 @@ impl LogCommand for DeleteWorkspace {
     }
 }
 
+impl State {
+    pub(crate) fn find_workspace(&self, stub: &WorkspaceStub) -> Result<&Workspace, Rejection> {
+        self.workspace_by_stub(stub).ok_or_else(|| {
+            reject(
+                RejectionCode::WorkspaceNotFound,
+                format!("there is no workspace `{stub}`: `pm workspace create {stub}` creates it"),
+            )
+        })
+    }
+}
+
 impl Transition<'_> {
     pub(crate) fn insert_workspace(
         &mut self,
@@ -129,6 +140,8 @@ impl Transition<'_> {
                 stub: stub.clone(),
                 tags: tags.clone(),
                 limits: WorkspaceLimits::default(),
+                variables: BTreeMap::new(),
+                policy: WorkspacePolicy::default(),
             },
         );
         id

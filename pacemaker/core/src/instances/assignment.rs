@@ -81,6 +81,13 @@ impl State {
             package: version.package.clone()?,
             runtime: spec.runtime.clone(),
             startup: spec.startup.clone(),
+            directory: spec.directory.clone(),
+            static_files: spec
+                .static_files
+                .iter()
+                .flat_map(|files| files.directories.clone())
+                .collect(),
+            sleep: spec.sleep,
             env,
             secrets,
             network: self.network_of(node, (application, version, spec), &mut services),
@@ -245,7 +252,11 @@ impl Version {
         if spec.runtime.image().is_some_and(|image| image.interpolates) {
             common::credentials::mark_templates(&mut env);
         }
-        let secrets = self.add_variables(&mut env, Some(&spec.name));
+        let name = spec
+            .static_files
+            .as_ref()
+            .map_or(&spec.name, |files| &files.of);
+        let secrets = self.add_variables(&mut env, Some(name));
         (env, secrets)
     }
 

@@ -167,7 +167,7 @@ impl State {
             .is_some_and(|(version, spec)| self.needs_lease(version, spec))
     }
 
-    fn type_of(&self, instance: &Instance) -> Option<(&Version, &InstanceTypeSpec)> {
+    pub(crate) fn type_of(&self, instance: &Instance) -> Option<(&Version, &InstanceTypeSpec)> {
         let application = self.applications.get(&instance.application)?;
         let version = application.versions.get(&instance.version)?;
         Some((version, version.instance_type(&instance.instance_type)?))

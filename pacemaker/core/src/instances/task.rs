@@ -34,12 +34,7 @@ impl State {
         id: InstanceId,
         tried: &[NodeId],
     ) -> Result<(NodeId, AssignedInstance), Rejection> {
-        let Some(workspace) = self.workspace_by_stub(stub) else {
-            return Err(reject(
-                RejectionCode::WorkspaceNotFound,
-                format!("there is no workspace `{stub}`: `pm workspace create {stub}` creates it"),
-            ));
-        };
+        let workspace = self.find_workspace(stub)?;
         let known = self.application_by_name(workspace.id, name);
         let hearts = self.nodes.values().filter(|node| {
             node.has_role(Role::Heart)
@@ -99,6 +94,9 @@ impl State {
             stop: StopSpec::default(),
             start_timeout: Span(0),
             standalone_wait: Span(0),
+            directory: None,
+            static_files: BTreeMap::new(),
+            sleep: None,
             cron_key: None,
             hostname: None,
         };

@@ -167,6 +167,7 @@ impl State {
                 instance_type: spec.name.clone(),
                 command: command.map(|Sealed(text)| Secret::new(text.clone())),
                 limits: spec.limits,
+                directory: spec.directory.clone(),
             }),
             is_clean: false,
         })

@@ -48,6 +48,10 @@ impl State {
                 }
             }
         }
+        // `pm` concludes from this runtime which keys of a manifest the cluster accepts.
+        nodes.retain(|(plugin, ..), _| {
+            *plugin != runtime::IMAGE || self.protocol >= ProtocolVersion::THIRD
+        });
         let views = nodes
             .into_iter()
             .map(|((plugin, _, version), nodes)| RuntimeView {

@@ -99,6 +99,12 @@ impl State {
             alerts.extend(self.failed_schedules(application, now));
             alerts.extend(self.failed_fetch(application));
             alerts.extend(self.failing_archives(application));
+            let expiry = self.expiry_in_words(application);
+            alerts.extend(
+                expiry.and_then(|text| {
+                    self.alert(application.id, "expiry", "will be deleted", &text)
+                }),
+            );
         }
         alerts.extend(self.problems_of_certificates(now).iter().map(|problem| {
             let (subject, _) = problem.split_once(" expires ").unwrap_or((problem, ""));

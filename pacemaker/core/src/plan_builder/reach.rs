@@ -141,7 +141,7 @@ impl<'a> Reachability<'a> {
 
     /// What routers report about an instance. None if they should not connect to it.
     pub(crate) fn of_instance(&self, state: &State, instance: &Instance) -> Option<Unreachable> {
-        if state.protocol < ProtocolVersion::SECOND {
+        if state.protocol < ProtocolVersion::SECOND || state.is_asleep(instance) {
             return None;
         }
         // The reason for its removal is still relevant while its last requests finish.

@@ -150,6 +150,25 @@ pub struct Application {
     /// The paths that it last began to keep.
     #[serde(default, skip_serializing_if = "CarryOver::is_none")]
     pub carry_over: CarryOver,
+    /// The last automatic change of each type's quantity.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub scalings: BTreeMap<InstanceTypeName, Scaling>,
+    /// The announced time of its deletion, which the policy of its workspace demands.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires: Option<Timestamp>,
+}
+
+/// An automatic change of a type's quantity.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Scaling {
+    /// The time of the decision.
+    pub at: Timestamp,
+    /// The new quantity.
+    pub quantity: u32,
+    /// The measurement that caused it, in words.
+    pub reason: String,
+    /// The limit that allowed no more instances, in words.
+    pub limit: Option<String>,
 }
 
 /// Paths that an application has begun to keep, and the instances that had used them before.
@@ -292,6 +311,8 @@ impl Application {
             origins: Vec::new(),
             keep: Vec::new(),
             carry_over: CarryOver::default(),
+            scalings: BTreeMap::new(),
+            expires: None,
         }
     }
 

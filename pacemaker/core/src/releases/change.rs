@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use common::id::{ApplicationName, InstanceTypeName, WorkspaceStub};
+use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
 use common::job::JobKind;
 use common::settings::{Settings, VariableName};
 use serde::{Deserialize, Serialize};
@@ -123,7 +123,7 @@ impl ChangeSettings {
         Ok(())
     }
 
-    fn put_into(&self, settings: &mut Settings<Value>) {
+    pub(crate) fn put_into(&self, settings: &mut Settings<Value>) {
         for (instance_type, changes) in &self.changes {
             let own = match instance_type {
                 None => &mut settings.all,
@@ -168,6 +168,36 @@ impl Application {
     pub fn settings(&self) -> &Settings<Value> {
         self.current_version()
             .map_or(&self.settings, |version| &version.settings)
+    }
+}
+
+impl State {
+    /// The command that gives an application of the same name in another workspace the settings that it lacks; none if
+    /// it has them all.
+    #[must_use]
+    pub fn settings_to_copy(
+        &self,
+        source: ApplicationId,
+        workspace: &WorkspaceStub,
+    ) -> Option<ChangeSettings> {
+        let source = self.applications.get(&source)?;
+        let own = self
+            .deployed_to(workspace, &source.name)
+            .map(Application::settings);
+        let mut changes: BTreeMap<Option<InstanceTypeName>, SettingChanges> = BTreeMap::new();
+        for (instance_type, name, value) in source.settings().iter() {
+            if !own.is_some_and(|own| own.iter().any(|(_, known, _)| known == name)) {
+                changes
+                    .entry(instance_type.cloned())
+                    .or_default()
+                    .insert(name.clone(), Some(value.clone()));
+            }
+        }
+        (!changes.is_empty()).then(|| ChangeSettings {
+            workspace: workspace.clone(),
+            application: source.name.clone(),
+            changes: changes.into_iter().collect(),
+        })
     }
 }
 

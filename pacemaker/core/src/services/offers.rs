@@ -20,7 +20,7 @@ use crate::transition::Transition;
 
 impl Offer {
     /// True if applications of this workspace may use it.
-    fn is_for(&self, workspace: &WorkspaceStub) -> bool {
+    pub(super) fn is_for(&self, workspace: &WorkspaceStub) -> bool {
         self.workspaces.is_empty() || self.workspaces.contains(workspace)
     }
 }
@@ -218,7 +218,10 @@ impl State {
                     "{offer}install {title} on a machine with a heart (`apt-get install {package}`) and restart `pm` there, so that the cluster can run a server itself"
                 )
             }
-            None => format!("choose one of {}", names.join(", ")),
+            None => format!(
+                "choose one of {}. Other servers can run as an image with `public: false`, or an administrator can offer them with a program (`pm offer add --help`)",
+                names.join(", ")
+            ),
         };
         Err(reject(
             RejectionCode::NotOffered,

@@ -231,7 +231,11 @@ impl State {
                 else {
                     return false;
                 };
-                let told = told.map(|told| told.reveal().get(FORWARDED).unwrap_or(told.reveal()));
+                let told = told.map(|told| {
+                    told.reveal()
+                        .get(FORWARDED)
+                        .unwrap_or_else(|| told.reveal())
+                });
                 let told = |key: &str| told.and_then(|told| told.get(key));
                 told("hostname").and_then(Value::as_str) != Some(&address.to_string())
                     || told("port").and_then(Value::as_u64) != Some(u64::from(port))

@@ -166,6 +166,7 @@ impl LogCommand for MakeServer {
             revision: None,
             origin: None,
             package: None,
+            settings_of: None,
         };
         let (mut application, mut version) = deploy.draft(application, (nothing, None), change);
         change.state.bind_to_files(&mut application, &mut version)?;
@@ -413,6 +414,10 @@ fn spec(server: &Server, name: ApplicationName) -> Result<VersionSpec, NameError
             https: HttpsSpec::default(),
             start_timeout: START_TIMEOUT,
             standalone_wait: Span(0),
+            scale: None,
+            sleep: None,
+            directory: None,
+            static_files: None,
             crons: Vec::new(),
         }],
         services: vec![ServiceSpec {

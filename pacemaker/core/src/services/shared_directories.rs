@@ -4,7 +4,7 @@
 //! exclusive type its lease.
 
 use common::application::ServiceSpec;
-use common::id::ServiceName;
+use common::id::{PluginName, ServiceName, WorkspaceStub};
 use common::manifest::service::FILESYSTEM;
 use common::shared_directory::{SharedDirectory, SharedStorage};
 
@@ -48,6 +48,15 @@ impl Offer {
 }
 
 impl State {
+    /// An offer of shared storage that a workspace may use.
+    #[must_use]
+    pub fn shared_storage_for(&self, workspace: &WorkspaceStub) -> Option<PluginName> {
+        let mut offers = self.offers.iter();
+        offers
+            .find(|(_, offer)| offer.storage.is_some() && offer.is_for(workspace))
+            .map(|(name, _)| name.clone())
+    }
+
     /// The shared directories that the processes of a version see.
     pub(crate) fn shared_directories(
         &self,

@@ -59,6 +59,10 @@ pub(crate) fn instance_type(name: &str, quantity: u32) -> InstanceTypeSpec {
         https: HttpsSpec::default(),
         start_timeout: Span::seconds(20),
         standalone_wait: Span::seconds(5),
+        scale: None,
+        sleep: None,
+        directory: None,
+        static_files: None,
         crons: Vec::new(),
     }
 }

@@ -522,6 +522,7 @@ fn deployment(application: u8, quantity: u32, shape: Shape, promote: bool) -> Co
         revision: None,
         origin: None,
         package: None,
+        settings_of: None,
     })
 }
 

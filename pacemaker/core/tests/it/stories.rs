@@ -25,6 +25,7 @@ mod notified_endings;
 mod packages;
 mod people;
 mod placement;
+mod policies;
 mod reach;
 mod recovery;
 mod releases;

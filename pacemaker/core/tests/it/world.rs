@@ -212,6 +212,7 @@ impl World {
             revision: None,
             origin: None,
             package: None,
+            settings_of: None,
         }))?;
         let Outcome::Job {
             job,

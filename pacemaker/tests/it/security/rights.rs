@@ -182,6 +182,8 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("delete", workspaces::DELETE.path, User(Operator)),
     ("get", workspaces::QUOTA.path, User(Viewer)),
     ("put", workspaces::LIMIT.path, User(Admin)),
+    ("put", workspaces::CHANGE.path, User(Operator)),
+    ("get", common::api::usage::USAGE.path, Anywhere(Viewer)),
     ("get", why::EXPLAIN.path, Anywhere(Viewer)),
     ("get", runtimes::LIST.path, Anywhere(Viewer)),
     ("get", statistics::APPLICATIONS.path, Anywhere(Viewer)),

@@ -13,8 +13,7 @@ use host::Backoff;
 use tokio::net::TcpStream;
 use tokio::time::{timeout, timeout_at};
 
-use super::RETRIES_MAX;
-use crate::http::host::HostName;
+use super::{PreparedRequest, RETRIES_MAX};
 use crate::http::record::Record;
 use crate::http::refusal::Refusal;
 use crate::table::routes::CompiledTable;
@@ -104,10 +103,10 @@ enum Selection {
 pub(super) async fn choose(
     worker: &Worker,
     record: &mut Record,
-    name: &HostName,
+    request: &PreparedRequest,
     failed: &FailedAttempts,
 ) -> Result<ChosenBackend, Refusal> {
-    match look(worker, record, name, failed) {
+    match look(worker, record, request, failed) {
         Selection::Chosen(backend, in_flight) => {
             let at = match failed.attempts {
                 0 => record.started(),
@@ -117,14 +116,14 @@ pub(super) async fn choose(
         }
         Selection::None(refusal) => Err(refusal),
         // Boxed, like every rare wait, because each connection reserves room for this future.
-        Selection::Hold => Box::pin(hold(worker, record, name, failed)).await,
+        Selection::Hold => Box::pin(hold(worker, record, request, failed)).await,
     }
 }
 
 async fn hold(
     worker: &Worker,
     record: &mut Record,
-    name: &HostName,
+    request: &PreparedRequest,
     failed: &FailedAttempts,
 ) -> Result<ChosenBackend, Refusal> {
     let held = &worker.statistics().held;
@@ -135,7 +134,7 @@ async fn hold(
     let deadline = tokio::time::Instant::now() + worker.shared.limits.hold;
     loop {
         let changed = worker.table_changed.notified();
-        match look(worker, record, name, failed) {
+        match look(worker, record, request, failed) {
             Selection::Chosen(backend, in_flight) => {
                 return Ok(ChosenBackend::new(
                     record,
@@ -172,26 +171,27 @@ impl Drop for HeldRequest<'_> {
 fn look(
     worker: &Worker,
     record: &mut Record,
-    name: &HostName,
+    request: &PreparedRequest,
     failed: &FailedAttempts,
 ) -> Selection {
-    worker.with_table(|table| find(table, worker, record, name, failed))
+    worker.with_table(|table| find(table, worker, record, request, failed))
 }
 
 fn find(
     table: &CompiledTable,
     worker: &Worker,
     record: &mut Record,
-    name: &HostName,
+    request: &PreparedRequest,
     failed: &FailedAttempts,
 ) -> Selection {
-    let Some(route) = table.lookup(name.as_str()) else {
+    let Some(route) = table.lookup(request.name.as_str()) else {
         return Selection::None(match worker.is_removed() {
             true => Refusal::Removed,
             false if worker.is_complete(table) => Refusal::NoRoute,
             false => Refusal::NoTable,
         });
     };
+    let route = route.for_path(|| request.outgoing.uri.path());
     let chosen = select::choose(route.backends.len(), worker.random.next(), |index| {
         let backend = &route.backends[index];
         if failed.excludes(backend) {
@@ -314,6 +314,8 @@ async fn probe(worker: Rc<Worker>, backend: Arc<Backend>) {
         let connect = TcpStream::connect(backend.address);
         match timeout(worker.shared.limits.connect, connect).await {
             Ok(Ok(_stream)) => break,
+            // It may be asleep, and only a request would wake it.
+            Ok(Err(error)) if backend.lease.is_some() && is_refusal(&error) => break,
             Ok(Err(error)) if is_ours(&error) => {}
             Ok(Err(error)) => backend.reach.fail(begun, is_refusal(&error)),
             Err(_elapsed) => backend.reach.fail(begun, false),

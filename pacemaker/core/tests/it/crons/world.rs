@@ -200,6 +200,7 @@ impl CronWorld {
             revision: None,
             origin: None,
             package: None,
+            settings_of: None,
         }));
         let Ok(Outcome::Job { application, .. }) = outcome else {
             panic!("a deployment makes a job, not {outcome:?}");

@@ -221,6 +221,7 @@ fn repeated_request_with_the_same_key_has_one_effect() {
             revision: None,
             origin: None,
             package: None,
+            settings_of: None,
         });
         command.with_key(key)
     };
@@ -254,6 +255,7 @@ fn an_application_keeps_where_it_was_deployed_from() {
                 directory: String::new(),
             }),
             package: None,
+            settings_of: None,
         }));
         world.finish(job_of(&outcome.unwrap()));
         let application = world.state.applications().values().next().unwrap();

@@ -87,6 +87,7 @@ fn manifest_may_not_name_a_hostname_below_a_wildcard_of_another_workspace() {
             revision: None,
             origin: None,
             package: None,
+            settings_of: None,
         }))
     };
 

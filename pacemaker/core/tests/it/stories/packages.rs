@@ -133,5 +133,6 @@ fn deployment(source: &Digest) -> Command {
         revision: None,
         origin: None,
         package: None,
+        settings_of: None,
     })
 }

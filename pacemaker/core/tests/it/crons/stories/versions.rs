@@ -112,6 +112,7 @@ fn deployment_repeated_with_another_key_for_its_crons_is_the_same() {
             revision: None,
             origin: None,
             package: None,
+            settings_of: None,
         });
         command.with_key("again")
     };

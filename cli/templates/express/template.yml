@@ -1,0 +1,2 @@
+questions:
+  - {name: title, prompt: The title of the site, default: "{{pm:name}}"}

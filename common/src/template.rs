@@ -1,0 +1,101 @@
+//! Project templates: their questions, and the placeholders for the answers.
+
+use std::collections::BTreeMap;
+
+use crate::manifest::foreign;
+
+/// The file of a template with its questions.
+pub const QUESTIONS_FILE: &str = "template.yml";
+
+/// The placeholder for the application's name, which every template has.
+pub const NAME: &str = "name";
+
+/// The start of a placeholder, as in `{{pm:title}}`. No template engine uses it, so their files need no escapes.
+const OPENING: &str = "{{pm:";
+
+/// A question to the user.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Question {
+    /// The name of its placeholder.
+    pub name: String,
+    /// The text to show.
+    pub prompt: String,
+    /// The answer if the user gives none. It may contain the placeholders of earlier questions.
+    pub default: Option<String>,
+}
+
+/// Reads the questions of a template.
+///
+/// # Errors
+/// The line, and what is wrong there.
+pub fn questions(text: &str) -> Result<Vec<Question>, String> {
+    let (root, _) = foreign(text)
+        .map_err(|fault| format!("{QUESTIONS_FILE}:{}: {}", fault.line, fault.message))?;
+    let expected = |line| {
+        format!(
+            "{QUESTIONS_FILE}:{line}: expected `questions`, a list with entries such as {{name: title, prompt: The title, default: Shop}}"
+        )
+    };
+    let list = root
+        .get("questions")
+        .filter(|list| !list.items().is_empty())
+        .ok_or_else(|| expected(root.place.line))?;
+    let read = list.items().iter().map(|node| {
+        let text = |key| node.get(key)?.text().map(str::to_owned);
+        let name = text("name").ok_or_else(|| expected(node.place.line))?;
+        Ok(Question {
+            prompt: text("prompt").unwrap_or_else(|| name.clone()),
+            default: text("default"),
+            name,
+        })
+    });
+    read.collect()
+}
+
+/// Replaces the placeholders that have an answer. In pages, the answers stay text for browsers and template engines.
+#[must_use]
+pub fn fill(text: &str, answers: &BTreeMap<String, String>, file_name: &str) -> String {
+    let is_page = [".html", ".htm", ".ejs", ".erb"]
+        .iter()
+        .any(|end| file_name.ends_with(end));
+    let escape = |one: char| {
+        if is_page && "&<>\"'{}".contains(one) {
+            format!("&#{};", u32::from(one))
+        } else {
+            one.to_string()
+        }
+    };
+    let mut parts = text.split(OPENING);
+    let mut filled = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let known = part
+            .split_once("}}")
+            .and_then(|(name, rest)| Some((answers.get(name)?, rest)));
+        let (start, rest) = known.map_or_else(
+            || (OPENING.to_owned(), part),
+            |(answer, rest)| (answer.chars().map(escape).collect(), rest),
+        );
+        filled.extend([start.as_str(), rest]);
+    }
+    filled
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_stay_text_and_other_braces_stay_as_they_are() {
+        let answers = BTreeMap::from([("title".to_owned(), "<{{pm:title}}".to_owned())]);
+        let text = "{{ user }} {{pm:title}} {{pm:other}}";
+
+        assert_eq!(
+            fill(text, &answers, "README.md"),
+            "{{ user }} <{{pm:title}} {{pm:other}}"
+        );
+        assert_eq!(
+            fill(text, &answers, "base.html"),
+            "{{ user }} &#60;&#123;&#123;pm:title&#125;&#125; {{pm:other}}"
+        );
+    }
+}

@@ -1,0 +1,90 @@
+//! Serves the `static` directories of an instance type, each below its own path.
+//!
+//! Visitors may have uploaded the files, so `_redirects` and `_headers` among them have no effect.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+use common::routing_table::is_below;
+use http::header::LOCATION;
+use http::{HeaderValue, Request, Response, StatusCode};
+
+use super::body::ResponseBody;
+use super::file::Root;
+use super::response::{self, Files};
+use super::visitor::Visitor;
+use super::{Error, Site};
+
+/// The option of `pm static` for each directory, as in `--mount /static=public/assets`.
+pub(super) const OPTION: &str = "--mount";
+
+/// The command that serves these directories.
+pub(crate) fn mount_arguments(pm: &Path, directories: &BTreeMap<String, String>) -> Vec<String> {
+    let start = [&*pm.to_string_lossy(), "static", "--root", "."].map(str::to_owned);
+    let mounts = directories
+        .iter()
+        .flat_map(|(prefix, directory)| [OPTION.to_owned(), format!("{prefix}={directory}")]);
+    start.into_iter().chain(mounts).collect()
+}
+
+/// The directories, by the beginning of a URL's path.
+pub(super) struct Mounts(BTreeMap<String, RefCell<Files>>);
+
+impl Mounts {
+    /// Opens the directories of a site, and creates those that are missing. None if it has none.
+    pub(super) fn open(site: &Site) -> Result<Option<Self>, Error> {
+        let open = |directory: &Path| -> io::Result<Files> {
+            std::fs::create_dir_all(directory)?;
+            // Links inside of it cannot lead to the rest of the application.
+            Ok(Files::without_rules(Root::open(&Site::of(
+                directory.canonicalize()?.as_os_str(),
+            ))?))
+        };
+        let all = site.mounts.iter().map(|(prefix, root)| {
+            let files = open(root).map_err(|source| Error::Root {
+                root: root.clone(),
+                source,
+            })?;
+            Ok((prefix.clone(), RefCell::new(files)))
+        });
+        let all: BTreeMap<_, _> = all.collect::<Result<_, Error>>()?;
+        Ok((!all.is_empty()).then_some(Self(all)))
+    }
+
+    pub(super) fn answer<Ignored>(
+        &self,
+        mut request: Request<Ignored>,
+        client: std::net::IpAddr,
+    ) -> Response<ResponseBody> {
+        let mount = self
+            .0
+            .iter()
+            .rfind(|(prefix, _)| is_below(request.uri().path(), prefix));
+        let below = mount.and_then(|(prefix, _)| {
+            request
+                .uri()
+                .path()
+                .strip_prefix(prefix.as_str())?
+                .parse()
+                .ok()
+        });
+        let Some(((prefix, files), below)) = mount.zip(below) else {
+            return response::text(StatusCode::NOT_FOUND, "not found");
+        };
+        *request.uri_mut() = below;
+        let mut response = response::answer(
+            &mut files.borrow_mut(),
+            &request,
+            Visitor::of(&request, client),
+        );
+        if let Some(location) = response.headers_mut().get_mut(LOCATION)
+            && let Ok(whole) =
+                HeaderValue::from_bytes(&[prefix.as_bytes(), location.as_bytes()].concat())
+        {
+            *location = whole;
+        }
+        response
+    }
+}

@@ -1,0 +1,149 @@
+//! Instance types that sleep and scale.
+
+use std::fs;
+
+use anyhow::Result;
+use integration::{Connection, DevProcess, TestApp, eventually};
+use serde_json::json;
+
+/// Takes eight seconds for `/long`, and appends each start to a file.
+const SLEEPER: &str = r#"import os, time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+class Request(BaseHTTPRequestHandler):
+    def do_GET(self):
+        time.sleep(8 if self.path == "/long" else 0)
+        body = open("starts", "rb").read()
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+    do_POST = do_GET
+open("starts", "a").write("process ")
+# Longer than a cron may normally wait to be sent.
+time.sleep(2.5)
+ThreadingHTTPServer(("", int(os.environ["PORT"])), Request).serve_forever()
+"#;
+
+async fn falls_asleep(dev: &DevProcess) -> Result<()> {
+    eventually("the instance sleeps", || async {
+        dev.instances("old")
+            .await
+            .ok()?
+            .first()?
+            .is_asleep
+            .then_some(())
+    })
+    .await
+}
+
+async fn quantity_becomes(dev: &DevProcess, name: &str, wanted: u32) -> Result<()> {
+    eventually(&format!("`{name}` has {wanted} instances"), || async {
+        let view = dev.application("shop").await.ok()?;
+        let own = view
+            .versions
+            .first()?
+            .instance_types
+            .iter()
+            .find(|one| one.name.as_str() == name)?;
+        let running = own.instances.iter().filter(|one| one.pid.is_some()).count();
+        (own.quantity == wanted && running == wanted as usize).then_some(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn an_instance_sleeps_between_requests_and_crons_but_not_during_one() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    let mut old = TestApp::command("old", "python3 sleeper.py")?;
+    old.file("sleeper.py", SLEEPER)?;
+    old.startup(&["printf 'startup ' >> starts"])?;
+    old.set("/instances/0/sleep", json!("5s"))?;
+    old.set(
+        "/instances/0/crons",
+        json!([{"name": "yearly", "runspec": "0 0 29 2 *", "uri": "/"}]),
+    )?;
+    dev.pm(&["deploy", old.argument()?]).await?.success()?;
+    let host = DevProcess::host("old");
+    falls_asleep(&dev).await?;
+    assert!(
+        dev.pm(&["status", "old"])
+            .await?
+            .success()?
+            .stdout
+            .contains("asleep")
+    );
+
+    let post = format!("POST /long HTTP/1.1\r\nHost: {host}\r\nContent-Length: 0\r\n\r\n");
+    let response = Connection::open(dev.router()?).await?.send(&post).await?;
+    assert_eq!(response.text(), "startup process process ");
+
+    falls_asleep(&dev).await?;
+    dev.pm(&["cron", "run", "old", "web/yearly"])
+        .await?
+        .success()?;
+    assert_eq!(
+        dev.get(&host, "/").await?.text(),
+        "startup process process process "
+    );
+    dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn types_follow_their_requests_and_their_backlog_without_losing_a_request() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    let backlog = dev.shared().join("backlog");
+    fs::write(&backlog, "0")?;
+    let mut shop = TestApp::server("shop", "ready")?;
+    let server = fs::read_to_string(shop.path().join("server.py"))?;
+    let route = format!(
+        "if self.path == '/backlog':\n            self.answer(200, open('{}').read())\n        elif self.path == \"/instance\"",
+        backlog.display()
+    );
+    shop.file(
+        "server.py",
+        &server.replace("if self.path == \"/instance\"", &route),
+    )?;
+    let runtime = |command| json!({"plugin": "paasmaker.runtime.shell", "version": 1, "parameters": {"launch_command": command}});
+    shop.set("/instances", json!([
+        {"name": "web", "runtime": runtime("python3 -u server.py %(port)d"), "scale": {"max": 3, "requests": 5, "cooldown": "2s"}},
+        {"name": "worker", "runtime": runtime("sleep 1000"), "standalone": true, "scale": {"min": 0, "max": 9, "url": "/backlog", "backlog": 100, "cooldown": "2s"}},
+    ]))?;
+    dev.pm(&["deploy", shop.argument()?]).await?.success()?;
+    dev.pm(&["workspace", "limit", "default", "--instances", "5"])
+        .await?
+        .success()?;
+    let host = DevProcess::host("shop");
+
+    let load = dev.load(&host, 1)?;
+    quantity_becomes(&dev, "web", 3).await?;
+    fs::write(&backlog, "700\n")?;
+    quantity_becomes(&dev, "worker", 2).await?;
+    load.stop().await.all_answered()?;
+    let why = dev.pm(&["why", "shop"]).await?.success()?.stdout;
+    assert!(
+        why.contains("requests per second, and its `max` allows no more"),
+        "{why}"
+    );
+    assert!(
+        why.contains("700 tasks were waiting, and its workspace allows no more"),
+        "{why}"
+    );
+
+    fs::write(&backlog, "0")?;
+    let trickle = async {
+        loop {
+            anyhow::ensure!(
+                dev.get(&host, "/slow").await?.status == 200,
+                "a request failed while the type shrank"
+            );
+        }
+    };
+    tokio::select! {
+        shrunk = quantity_becomes(&dev, "web", 1) => shrunk?,
+        failed = trickle => return failed,
+    }
+    quantity_becomes(&dev, "worker", 0).await?;
+    dev.passed();
+    Ok(())
+}

@@ -1,0 +1,114 @@
+//! `pm new`, and deployments under another name.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use integration::{DevProcess, TestApp, pm_program};
+
+use crate::databases::servers::has_postgres;
+use crate::sources::{commit, git};
+
+/// Runs `pm new` in the test's directory, and returns the project.
+async fn new(dev: &DevProcess, name: &str, arguments: &[&str]) -> Result<String> {
+    let mut command = tokio::process::Command::new(pm_program()?);
+    let output = command
+        .args(["new", name, "--from"])
+        .args(arguments)
+        .current_dir(dev.directory())
+        .output()
+        .await?;
+    ensure!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    Ok(dev.directory().join(name).to_string_lossy().into_owned())
+}
+
+fn count_files(directory: &Path) -> Result<usize> {
+    let each = fs::read_dir(directory)?.map(|entry| {
+        let path = entry?.path();
+        if path.is_dir() {
+            count_files(&path)
+        } else {
+            Ok(1)
+        }
+    });
+    each.sum()
+}
+
+#[tokio::test]
+async fn the_first_deployment_of_each_included_template_works() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    let has_tools = has_postgres()?
+        && std::process::Command::new("npm")
+            .arg("--version")
+            .output()
+            .is_ok();
+    for template in ["static", "django", "express"] {
+        let project = new(
+            &dev,
+            template,
+            &[template, "--set", "title=Tea & {{ cake }}"],
+        )
+        .await?;
+        let original = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("../cli/templates")
+            .join(template);
+        assert_eq!(
+            count_files(Path::new(&project))? + 1,
+            count_files(&original)?,
+            "{template} includes all its files"
+        );
+        if template != "static" && !has_tools {
+            eprintln!("SKIPPED: the template `{template}` needs PostgreSQL and npm");
+            continue;
+        }
+
+        dev.pm(&["deploy", &project]).await?.success()?;
+
+        let host = DevProcess::host(template);
+        let page = dev.get(&host, "/").await?.text();
+        assert!(
+            page.contains("<title>Tea &#38; &#123;&#123; cake &#125;&#125;</title>"),
+            "{page}"
+        );
+        assert_eq!(dev.get(&host, "/static/site.css").await?.status, 200);
+    }
+    dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn any_repository_is_a_template_and_runs_under_another_name() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    let site = TestApp::site("site", "{{pm:greeting}}")?;
+    site.file(
+        "template.yml",
+        "questions:\r\n  - {name: greeting, default: 'Hello, {{pm:name}}'}\r\n",
+    )?;
+    git(
+        site.path(),
+        &["init", "--quiet", "--initial-branch", "main"],
+    )
+    .await?;
+    commit(site.path(), "Start").await?;
+
+    let project = new(&dev, "mine", &[&format!("file://{}", site.argument()?)]).await?;
+    dev.pm(&["deploy", &project]).await?.success()?;
+    dev.pm(&["deploy", &project, "--as", "other"])
+        .await?
+        .success()?;
+
+    for name in ["mine", "other"] {
+        assert_eq!(
+            dev.get(&DevProcess::host(name), "/").await?.text(),
+            "Hello, mine"
+        );
+    }
+    assert!(!Path::new(&project).join(".git").exists());
+    assert!(new(&dev, "mine", &["static"]).await.is_err());
+    dev.passed();
+    Ok(())
+}

@@ -1,0 +1,243 @@
+//! Automatic scaling. The leader measures each [`ScaledType`], a [`Scaler`] decides, and [`Autoscale`] records the
+//! new quantity with its reason.
+
+mod rule;
+
+use std::net::SocketAddr;
+
+use common::application::{InstanceTypeSpec, ScaleSpec};
+use common::id::{ApplicationId, InstanceTypeName, NodeId, VersionNumber};
+use common::instance::InstanceState;
+use serde::{Deserialize, Serialize};
+
+use super::checks::check_idle;
+use super::scale::Scale;
+use crate::cluster::VersionPlacement;
+use crate::limits::MESSAGE_MAX_BYTES;
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::applications::{Application, Scaling, Version};
+use crate::records::outcome::{Outcome, Rejection, stale};
+use crate::state::State;
+use crate::text::head;
+use crate::transition::Transition;
+
+pub use self::rule::{Demand, Scaler, WINDOW};
+
+/// An instance type of a current version that has `scale`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScaledType {
+    /// The application.
+    pub application: ApplicationId,
+    /// Its current version.
+    pub version: VersionNumber,
+    /// The name of the type.
+    pub name: InstanceTypeName,
+    /// Its range and its loads.
+    pub scale: ScaleSpec,
+    /// The instances that it should have now.
+    pub quantity: u32,
+    /// Those that are running.
+    pub running: u32,
+    /// Those of them that are asleep.
+    pub asleep: usize,
+    /// The processor time of which `cpu` is a share, in thousandths of a core.
+    pub cpu_milli: u32,
+    /// The memory limit of an instance, if it has one.
+    pub memory: Option<u64>,
+    /// The nodes that could run more.
+    pub nodes: Vec<NodeId>,
+    /// The address and hostname of an instance that answers its `url`.
+    pub site: Option<(SocketAddr, String)>,
+}
+
+/// Sets the quantity of a type, as its load demands.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Autoscale {
+    /// The application.
+    pub application: ApplicationId,
+    /// The version that was measured.
+    pub version: VersionNumber,
+    /// The type.
+    pub instance_type: InstanceTypeName,
+    /// The new quantity.
+    pub quantity: u32,
+    /// The measurement that causes it, in words.
+    pub reason: String,
+    /// The limit that allows no more instances, in words.
+    pub limit: Option<String>,
+}
+
+impl LogCommand for Autoscale {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::third("`scale`"))
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        None
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let application = change.state.find_application(self.application)?;
+        check_idle(application)?;
+        if application.current != Some(self.version) {
+            return Err(stale(format!(
+                "version {} is no longer current",
+                self.version
+            )));
+        }
+        let quantities = [(self.instance_type.clone(), self.quantity)].into();
+        Scale {
+            application: self.application,
+            quantities,
+        }
+        .apply(change)?;
+        let scaling = Scaling {
+            at: change.now(),
+            quantity: self.quantity,
+            reason: head(&self.reason, MESSAGE_MAX_BYTES),
+            limit: self.limit.clone(),
+        };
+        if let Some(application) = change.application(self.application) {
+            application
+                .scalings
+                .insert(self.instance_type.clone(), scaling);
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// The types to measure. Those of applications with a job wait for its end.
+    #[must_use]
+    pub fn scaled_types(&self) -> Vec<ScaledType> {
+        let idle = self
+            .applications
+            .values()
+            .filter(|one| one.job.is_none() && !one.is_held);
+        let current = idle.filter_map(|one| Some((one, one.current_version()?)));
+        let types = current.flat_map(|(one, version)| {
+            version
+                .spec
+                .instance_types
+                .iter()
+                .filter_map(move |spec| self.scaled_type(one, version, spec))
+        });
+        types.collect()
+    }
+
+    fn scaled_type(
+        &self,
+        application: &Application,
+        version: &Version,
+        spec: &InstanceTypeSpec,
+    ) -> Option<ScaledType> {
+        let scale = spec.scale.clone()?;
+        let running = self.instances_of(version).filter(|one| {
+            one.instance_type == spec.name
+                && one.wants_process()
+                && one.seen.state == InstanceState::Running
+        });
+        let running: Vec<_> = running.collect();
+        let site = version
+            .spec
+            .instance_types
+            .iter()
+            .find(|one| one.is_public());
+        let site = site.and_then(|site| {
+            Some((
+                self.backends(version, site).first()?.address,
+                self.internal_host(application, version, site)?,
+            ))
+        });
+        Some(ScaledType {
+            application: application.id,
+            version: version.number,
+            name: spec.name.clone(),
+            scale,
+            quantity: version.quantity(&spec.name),
+            running: u32::try_from(running.len()).unwrap_or(u32::MAX),
+            asleep: running.iter().filter(|one| self.is_asleep(one)).count(),
+            cpu_milli: spec.limits.cpu_milli.unwrap_or(1000),
+            memory: spec.limits.memory,
+            nodes: self.feasible_nodes(spec).map(|node| node.node.id).collect(),
+            site,
+        })
+    }
+
+    /// The command for a decision, within the range, the workspace's limits, and the `room` for more instances on the
+    /// nodes. None if it would change nothing.
+    #[must_use]
+    pub fn autoscale(
+        &self,
+        scaled: &ScaledType,
+        (wanted, reason): (u32, String),
+        room: u32,
+    ) -> Option<Autoscale> {
+        let application = self.applications.get(&scaled.application)?;
+        let mut version = application.current_version()?.clone();
+        let fitting = scaled.running.saturating_add(room).max(scaled.quantity);
+        let most = scaled.scale.nearest(wanted.min(fitting));
+        let mut is_allowed = |quantity: &u32| {
+            version.quantities.insert(scaled.name.clone(), *quantity);
+            self.check_quota(application, &version, VersionPlacement::Current)
+                .is_ok()
+        };
+        let quantity = (scaled.quantity.min(most)..=most).rfind(|quantity| is_allowed(quantity))?;
+        let limit = (quantity < wanted).then_some(if quantity < most {
+            "its workspace allows no more"
+        } else if quantity < scaled.scale.max {
+            "the nodes have no room for more"
+        } else {
+            "its `max` allows no more"
+        });
+        let known = application
+            .scalings
+            .get(&scaled.name)
+            .and_then(|last| last.limit.as_deref());
+        (quantity != scaled.quantity || limit != known).then(|| Autoscale {
+            application: scaled.application,
+            version: scaled.version,
+            instance_type: scaled.name.clone(),
+            quantity,
+            reason,
+            limit: limit.map(str::to_owned),
+        })
+    }
+
+    /// Explains the quantity of a type that scales, and the instances that sleep.
+    pub(super) fn demand_in_words(
+        &self,
+        application: &Application,
+        version: &Version,
+        spec: &InstanceTypeSpec,
+    ) -> Vec<String> {
+        let name = &spec.name;
+        let scaling = spec.scale.as_ref().map(|ScaleSpec { min, max, .. }| {
+            let last = application
+                .scalings
+                .get(name)
+                .filter(|last| last.quantity == version.quantity(name));
+            let last = last.map_or_else(
+                String::new,
+                |Scaling {
+                     at,
+                     quantity,
+                     reason,
+                     limit,
+                 }| {
+                    let limit = limit
+                        .as_ref()
+                        .map(|limit| format!(", and {limit}"))
+                        .unwrap_or_default();
+                    format!("; it has had {quantity} since {at}, because {reason}{limit}")
+                },
+            );
+            format!("`{name}` scales from {min} to {max} instances{last}")
+        });
+        let sleeping = spec.sleep.map(|sleep| {
+            let asleep = self.instances_of(version).filter(|one| one.instance_type == *name && self.is_asleep(one));
+            format!("`{name}` sleeps after {sleep} without requests, until the next one; instances asleep now: {}", asleep.count())
+        });
+        scaling.into_iter().chain(sleeping).collect()
+    }
+}

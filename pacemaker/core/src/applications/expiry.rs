@@ -1,0 +1,115 @@
+//! Deletes applications that have had no release for longer than their workspace allows.
+//!
+//! The time of a deletion is recorded and announced first, so the whole notice passes even if the cluster was off, or
+//! the policy is new. The deletion makes final backups; an application with data that cannot have one never expires.
+
+use common::application::ServiceSpec;
+use common::id::{ApplicationId, WorkspaceId};
+use common::time::{Span, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use crate::applications::delete::DeleteApplication;
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::applications::Application;
+use crate::records::outcome::{Outcome, Rejection};
+use crate::state::State;
+use crate::transition::Transition;
+
+/// The notice, unless a quarter of the application's life is shorter. A week includes a working day for everyone.
+const NOTICE_MAX: Span = Span::seconds(7 * 24 * 3600);
+
+/// Announces the deletion of an application, or begins it, if that is due.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Expire {
+    /// The application.
+    pub application: ApplicationId,
+}
+
+impl LogCommand for Expire {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::third("the expiry of applications"))
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditNote> {
+        let is_announced = state.applications.get(&self.application)?.expires.is_some();
+        let text = if is_announced {
+            "deleted, because it has expired"
+        } else {
+            "announced its expiry"
+        };
+        Some(AuditNote::application(self.application, text.to_owned()))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (id, now) = (self.application, change.now());
+        let application = change.state.find_application(id)?;
+        let Some(notice) = change.state.due_notice(application, now) else {
+            return Ok(Outcome::Done);
+        };
+        if application.expires.is_some() {
+            return DeleteApplication { application: id }.apply(change);
+        }
+        if let Some(application) = change.application(id) {
+            application.expires = Some(now.after(notice));
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// The applications whose deletion must be announced or begun.
+    #[must_use]
+    pub fn due_expiries(&self, now: Timestamp) -> Vec<Expire> {
+        let due = self
+            .applications
+            .values()
+            .filter(|one| self.due_notice(one, now).is_some());
+        due.map(|one| Expire {
+            application: one.id,
+        })
+        .collect()
+    }
+
+    /// The length of an application's notice, if it must begin now or is over.
+    fn due_notice(&self, application: &Application, now: Timestamp) -> Option<Span> {
+        let life = self.workspaces.get(&application.workspace)?.policy.expiry?;
+        let notice = Span(life.0 / 4).min(NOTICE_MAX);
+        let released = application.versions.values().next_back()?.created;
+        let due = application
+            .expires
+            .unwrap_or_else(|| released.after(life).before(notice));
+        let is_saved = |service: &ServiceSpec| {
+            !service.has_data() || self.can_back_up(application.id, &service.name)
+        };
+        let may_go = || {
+            application.serves.is_none()
+                && application.job.is_none()
+                && application.services.iter().all(is_saved)
+        };
+        (now >= due && may_go()).then_some(notice)
+    }
+
+    /// The notice for an application that is about to be deleted.
+    pub(crate) fn expiry_in_words(&self, application: &Application) -> Option<String> {
+        let (time, typed) = (application.expires?, self.typed(application.id));
+        Some(format!(
+            "it will be deleted at {time}, because its workspace lets applications expire: `pm restart {typed}` renews it, and `pm publish {typed} --to WORKSPACE` takes it to another one"
+        ))
+    }
+}
+
+impl Transition<'_> {
+    /// Withdraws the announcements in a workspace, whose policy has changed.
+    pub(crate) fn withdraw_expiries(&mut self, workspace: WorkspaceId) {
+        let announced = self
+            .state
+            .applications
+            .values()
+            .filter(|one| one.workspace == workspace && one.expires.is_some());
+        for id in announced.map(|one| one.id).collect::<Vec<_>>() {
+            if let Some(application) = self.application(id) {
+                application.expires = None;
+            }
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! The tags, variables and policy of a workspace, and their effect on its applications.
+//!
+//! They become part of each new release. So they never change a running process, and a rollback restores the old ones.
+
+use std::collections::BTreeMap;
+
+use common::api::workspaces::WorkspaceChange;
+use common::application::{SLEEP_MIN, VersionSpec};
+use common::credentials::usual_variables;
+use common::id::WorkspaceStub;
+use common::secret::names_a_secret;
+use common::settings::{SETTINGS_MAX, VALUES_MAX_BYTES};
+use common::workspace::{EXPIRY_MIN, PREVIEW_OF, Workspace};
+use serde::{Deserialize, Serialize};
+
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::applications::Application;
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::state::State;
+use crate::text::check_tags;
+use crate::transition::Transition;
+
+/// Changes the tags, variables or policy of a workspace.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeWorkspace {
+    /// The workspace.
+    pub workspace: WorkspaceStub,
+    /// The change.
+    pub change: WorkspaceChange,
+}
+
+impl LogCommand for ChangeWorkspace {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::third("variables and policies of workspaces"))
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditNote> {
+        let WorkspaceChange {
+            tags,
+            variables,
+            policy,
+        } = &self.change;
+        let tags = tags.keys().map(|name| format!("the tag `{name}`"));
+        let variables = variables.keys().map(|name| format!("`{name}`"));
+        let all: Vec<String> = tags
+            .chain(variables)
+            .chain(policy.as_ref().map(|_| "the policy".to_owned()))
+            .collect();
+        Some(AuditNote::new(
+            state.place_of_workspace(&self.workspace)?,
+            format!("changed {}", all.join(", ")),
+        ))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let before = change.state.find_workspace(&self.workspace)?;
+        let mut workspace = before.clone();
+        edit(&mut workspace.tags, &self.change.tags);
+        edit(&mut workspace.variables, &self.change.variables);
+        workspace.policy = self.change.policy.clone().unwrap_or(workspace.policy);
+        check(&workspace)?;
+        if self.change.tags.contains_key(PREVIEW_OF) {
+            let why = format!(
+                "the tag `{PREVIEW_OF}` marks workspaces that the cluster deletes, and cannot be changed"
+            );
+            return Err(reject(RejectionCode::Invalid, why));
+        }
+        if workspace.policy.expiry != before.policy.expiry {
+            change.withdraw_expiries(workspace.id);
+        }
+        change.state.workspaces.insert(workspace.id, workspace);
+        Ok(Outcome::Done)
+    }
+}
+
+fn edit<K: Clone + Ord, V: Clone>(all: &mut BTreeMap<K, V>, changes: &BTreeMap<K, Option<V>>) {
+    for (key, value) in changes {
+        match value {
+            Some(value) => all.insert(key.clone(), value.clone()),
+            None => all.remove(key),
+        };
+    }
+}
+
+fn check(
+    Workspace {
+        tags,
+        variables,
+        policy,
+        ..
+    }: &Workspace,
+) -> Result<(), Rejection> {
+    check_tags("a workspace", tags)?;
+    check_tags("the nodes of a workspace", &policy.node_tags)?;
+    let bytes = variables
+        .values()
+        .map(String::len)
+        .fold(0, usize::saturating_add);
+    let why = if let Some(name) = variables.keys().find(|name| names_a_secret(name.as_str())) {
+        format!(
+            "`{name}` seems to be a secret, but all viewers of a workspace see its variables: set it with `pm env set`"
+        )
+    } else if variables.len() > SETTINGS_MAX || bytes > VALUES_MAX_BYTES {
+        format!(
+            "a workspace can have at most {SETTINGS_MAX} variables, with {VALUES_MAX_BYTES} bytes"
+        )
+    } else if variables.values().any(|value| value.contains('\0')) {
+        "a variable cannot contain a null character".to_owned()
+    } else if policy.sleep.is_some_and(|sleep| sleep < SLEEP_MIN) {
+        format!("instances cannot sleep sooner than after {SLEEP_MIN}")
+    } else if policy.expiry.is_some_and(|expiry| expiry < EXPIRY_MIN) {
+        "applications cannot expire sooner than after a day; a month is `30d`".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(reject(RejectionCode::Invalid, why))
+}
+
+impl State {
+    /// A version with what its workspace adds.
+    pub(crate) fn with_workspace(
+        &self,
+        application: &Application,
+        spec: &VersionSpec,
+    ) -> Box<VersionSpec> {
+        let mut spec = Box::new(spec.clone());
+        let Some(Workspace {
+            variables, policy, ..
+        }) = self.workspaces.get(&application.workspace)
+        else {
+            return spec;
+        };
+        // A variable of the manifest would keep a service from setting any of its own.
+        let kinds: Vec<_> = spec
+            .services
+            .iter()
+            .map(|one| {
+                self.kind_of(application.id, one)
+                    .unwrap_or_else(|| one.plugin.clone())
+            })
+            .collect();
+        let is_of_service = |name: &str| {
+            kinds
+                .iter()
+                .any(|kind| usual_variables(kind.as_str()).any(|usual| usual == name))
+        };
+        let variables = || {
+            let all = variables
+                .iter()
+                .filter(|(name, _)| application.serves.is_none() && !is_of_service(name.as_str()));
+            all.map(|(name, value)| (name.to_string(), value.clone()))
+        };
+        spec.prepare
+            .iter_mut()
+            .for_each(|prepare| prepare.env.extend(variables()));
+        spec.release
+            .iter_mut()
+            .for_each(|release| release.env.extend(variables()));
+        for instance_type in &mut spec.instance_types {
+            instance_type.env.extend(variables());
+            // An application must stay with its files.
+            if application.data_node.is_none() || !application.may_have_written() {
+                instance_type
+                    .placement
+                    .tags
+                    .extend(policy.node_tags.clone());
+            }
+            if instance_type.is_public() || instance_type.static_files.is_some() {
+                instance_type.sleep = instance_type.sleep.into_iter().chain(policy.sleep).min();
+            }
+        }
+        spec
+    }
+
+    /// Refuses a domain in a workspace that allows none.
+    pub(crate) fn check_domains_allowed(&self, application: &Application) -> Result<(), Rejection> {
+        let workspace = self.workspaces.get(&application.workspace);
+        workspace.filter(|one| one.policy.forbids_domains).map_or(Ok(()), |workspace| {
+            let why = format!(
+                "workspace `{}` allows no custom domains: `pm publish {} --to WORKSPACE` takes the application to another one",
+                workspace.stub,
+                self.typed(application.id)
+            );
+            Err(reject(RejectionCode::Invalid, why))
+        })
+    }
+}

@@ -1,0 +1,127 @@
+//! The resources that each application has used in each month. The leader adds every hour.
+
+use std::collections::BTreeMap;
+
+use common::api::usage::{ApplicationUsage, Consumption};
+use common::id::{ApplicationId, WorkspaceId};
+use common::time::{Span, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::outcome::{Outcome, Rejection};
+use crate::records::people::Scope;
+use crate::records::usage::UsageRecord;
+use crate::state::State;
+use crate::transition::Transition;
+
+/// The period of one command. It never spans two months.
+pub const HOUR: Span = Span::seconds(3600);
+
+/// A year, and the current month.
+const MONTHS_KEPT: usize = 13;
+
+/// How far back a cluster starts that has never recorded anything.
+const FIRST_LOOK_BACK: Span = Span::seconds(2 * 3600);
+
+/// The usage of applications in some period.
+pub type Amounts = BTreeMap<ApplicationId, Consumption>;
+
+/// The month of a time in UTC, as in `2026-11`.
+#[must_use]
+pub fn month_of(time: Timestamp) -> String {
+    time.to_string().chars().take("2026-11".len()).collect()
+}
+
+/// Adds the usage in one hour, unless it has been added.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordUsage {
+    /// The start of the hour.
+    pub from: Timestamp,
+    /// The usage.
+    pub amounts: Amounts,
+}
+
+impl LogCommand for RecordUsage {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::third("records of usage"))
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        None
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        if Some(self.from) < change.state.usage.until {
+            return Ok(Outcome::Done);
+        }
+        let month = month_of(self.from);
+        let records = change.state.month_with(&month, &self.amounts);
+        let usage = &mut change.state.usage;
+        usage.until = Some(self.from.after(HOUR));
+        usage.months.insert(month, records);
+        while usage.months.len() > MONTHS_KEPT {
+            usage.months.pop_first();
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// The start of the first hour that is not recorded; none while nothing has been deployed.
+    #[must_use]
+    pub fn unrecorded_since(&self, now: Timestamp) -> Option<Timestamp> {
+        let first = || {
+            let versions = self
+                .applications
+                .values()
+                .filter_map(|one| one.versions.values().next());
+            let start = versions
+                .map(|version| version.created)
+                .min()?
+                .max(now.before(FIRST_LOOK_BACK));
+            Some(start.before(Span(start.0.checked_rem(HOUR.0)?)))
+        };
+        self.usage.until.or_else(first)
+    }
+
+    /// The usage in a month, including amounts that are not recorded yet. Each row has the scope that may see it.
+    #[must_use]
+    pub fn usage_in(&self, month: &str, unrecorded: &Amounts) -> Vec<(Scope, ApplicationUsage)> {
+        let scope = |id: ApplicationId, workspace: WorkspaceId| match self.applications.get(&id) {
+            Some(_) => Scope::Application(id),
+            None if self.workspaces.contains_key(&workspace) => Scope::Workspace(workspace),
+            None => Scope::Cluster,
+        };
+        let records = self.month_with(month, unrecorded).into_iter();
+        records
+            .map(|(id, record)| (scope(id, record.workspace), record.usage))
+            .collect()
+    }
+
+    /// The records of a month with more amounts. A managed server counts for its application.
+    fn month_with(&self, month: &str, amounts: &Amounts) -> BTreeMap<ApplicationId, UsageRecord> {
+        let mut records = self.usage.months.get(month).cloned().unwrap_or_default();
+        for (id, amount) in amounts {
+            let served = self
+                .applications
+                .get(id)
+                .and_then(|one| one.serves.as_ref());
+            let id = served.map_or(*id, |served| served.application);
+            if let Some((application, (name, stub))) =
+                self.applications.get(&id).zip(self.application_name(id))
+            {
+                let usage = ApplicationUsage {
+                    workspace: stub.clone(),
+                    name: name.clone(),
+                    used: Consumption::default(),
+                };
+                let record = records.entry(id).or_insert(UsageRecord {
+                    workspace: application.workspace,
+                    usage,
+                });
+                record.usage.used.add(*amount);
+            }
+        }
+        records
+    }
+}

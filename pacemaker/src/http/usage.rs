@@ -1,0 +1,66 @@
+//! The usage of applications by month, each shown only to those who may see it.
+
+use std::sync::Arc;
+
+use common::api::usage::{MonthlyUsage, USAGE, UsageQuery};
+use common::rights::UserRole;
+use common::time::Timestamp;
+use pacemaker_client::tls::wall_clock;
+use pacemaker_core::cluster::usage::{Amounts, month_of};
+
+use crate::http::Api;
+use crate::http::endpoint::{Call, Route, typed};
+use crate::http::error::{ApiResult, Failure};
+use crate::usage::Meter;
+
+pub(crate) fn endpoints() -> Vec<Route> {
+    vec![typed(&USAGE, usage)]
+}
+
+impl Api {
+    pub(crate) fn meter(&self) -> Meter {
+        Meter {
+            proposer: self.proposer.clone(),
+            replica: Arc::clone(&self.replica),
+            statistics: Arc::clone(&self.statistics),
+            nodes: self.nodes.clone(),
+        }
+    }
+}
+
+async fn usage(api: Arc<Api>, call: Call<(), UsageQuery>) -> ApiResult<MonthlyUsage> {
+    let now = wall_clock();
+    let month = call.query.month.clone().unwrap_or_else(|| month_of(now));
+    let start = Timestamp::parse(&format!("{month}-01T00:00:00Z"))
+        .filter(|start| month_of(*start) == month);
+    let start = start.ok_or_else(|| {
+        Failure::bad_request(
+            "query_invalid",
+            "The month must be written as in 2026-11.".to_owned(),
+        )
+    })?;
+    let since = api
+        .replica
+        .read(|state| state.unrecorded_since(now))
+        .filter(|_| month == month_of(now));
+    let unrecorded = match since {
+        Some(since) => {
+            api.meter()
+                .between(since.max(start), now, &api.meter().disks().await)
+                .await
+        }
+        None => Amounts::new(),
+    };
+    let mut applications: Vec<_> = api.replica.read(|state| {
+        let rows = state.usage_in(&month, &unrecorded).into_iter();
+        rows.filter(|(scope, _)| call.caller.may(state, UserRole::Viewer, *scope))
+            .map(|(_, row)| row)
+            .collect()
+    });
+    applications
+        .sort_by(|one, other| (&one.workspace, &one.name).cmp(&(&other.workspace, &other.name)));
+    Ok(MonthlyUsage {
+        month,
+        applications,
+    })
+}
