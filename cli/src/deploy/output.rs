@@ -18,7 +18,7 @@ pub(crate) struct DeployOutput {
     pub(crate) urls: Vec<String>,
     /// The parts of the manifest that have no effect yet.
     pub(crate) notices: Vec<Notice>,
-    /// What the package lacks, and what it may contain by mistake.
+    /// Warnings about files that were left out of the package, or included by mistake.
     pub(crate) package_notices: Vec<String>,
     /// The commit that was already current; `None` if something was deployed.
     #[serde(skip_serializing_if = "Option::is_none")]

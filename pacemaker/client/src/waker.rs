@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::Connections;
 
-/// How long to wait for an agent that restarts while its instance sleeps.
+/// The maximum wait for a restarting agent whose instance is asleep.
 const RESTART_PATIENCE: Duration = Duration::from_secs(30);
 
 /// The pauses between two attempts meanwhile.

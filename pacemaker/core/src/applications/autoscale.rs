@@ -63,7 +63,7 @@ pub struct Autoscale {
     pub quantity: u32,
     /// The measurement that causes it, in words.
     pub reason: String,
-    /// The limit that allows no more instances, in words.
+    /// A description of the limit that prevents further growth.
     pub limit: Option<String>,
 }
 

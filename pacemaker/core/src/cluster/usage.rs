@@ -20,7 +20,7 @@ pub const HOUR: Span = Span::seconds(3600);
 /// A year, and the current month.
 const MONTHS_KEPT: usize = 13;
 
-/// How far back a cluster starts that has never recorded anything.
+/// The period that a cluster records retroactively if it has no records yet.
 const FIRST_LOOK_BACK: Span = Span::seconds(2 * 3600);
 
 /// The usage of applications in some period.

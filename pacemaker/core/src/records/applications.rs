@@ -167,7 +167,7 @@ pub struct Scaling {
     pub quantity: u32,
     /// The measurement that caused it, in words.
     pub reason: String,
-    /// The limit that allowed no more instances, in words.
+    /// A description of the limit that prevented further growth.
     pub limit: Option<String>,
 }
 
