@@ -181,6 +181,17 @@ impl CommandError {
         self
     }
 
+    /// Adds a sentence to the advice if the error is that no leader could be reached.
+    pub(crate) fn without_leader(self, sentence: &str) -> Self {
+        match &self.next {
+            Some(next) if [code::UNREACHABLE, "no_leader"].contains(&self.code.as_str()) => {
+                let next = format!("{next}. {sentence}");
+                self.next(next)
+            }
+            _ => self,
+        }
+    }
+
     /// Sets the job that failed.
     #[must_use]
     pub(crate) fn job(mut self, job: JobId) -> Self {

@@ -16,6 +16,7 @@ mod list;
 mod moving;
 mod recover;
 mod restore;
+mod standby;
 mod store;
 mod transfer;
 mod tunnel;
@@ -39,6 +40,7 @@ use crate::run::{attend, terminal};
 pub(crate) use self::change::has_final_backup;
 pub(crate) use self::client::run as run_client;
 pub(crate) use self::clone::copy_data;
+pub(crate) use self::standby::force as force_primary;
 pub(crate) use self::transfer::write_out;
 pub(crate) use self::tunnel::{Tunnel, explain_forwarding, output_of};
 
@@ -49,7 +51,7 @@ pub(crate) enum ServiceVerb {
         /// Only this application.
         application: Option<ApplicationName>,
     },
-    /// Show a service: its provider, its size and its backups.
+    /// Show a service: its provider, its size, its standby, its sessions and its backups.
     Show(ServiceTarget),
     /// Open the shell of a database (psql, mysql, redis-cli) with the application's credentials, or a shell in a
     /// directory.
@@ -85,8 +87,12 @@ pub(crate) enum ServiceVerb {
     Rotate(ServiceTarget),
     /// Move a directory, or a database server that the cluster runs, to another node.
     ///
-    /// The service is down while it is copied.
+    /// The service is down while it is copied. A database with a standby only pauses for a second.
     Move(moving::MoveArguments),
+    /// Keep a second server of a managed PostgreSQL on another node, which takes over if the first one dies.
+    Standby(standby::StandbyArguments),
+    /// Let a PostgreSQL on this machine serve although its standby and the pacemakers are gone.
+    ForcePrimary(standby::ForceArguments),
     /// Upgrade a managed PostgreSQL to the newest major version on its node.
     ///
     /// The new version is tried on a copy, while the service is down. The old data is kept for a week.
@@ -156,7 +162,10 @@ pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> Result<(
         ServiceVerb::Upgrade(arguments) => upgrade::run(connection, arguments).await,
         ServiceVerb::Store(arguments) => store::run(connection, arguments).await,
         ServiceVerb::Rotate(target) => change::rotate(connection, target).await,
-        ServiceVerb::Client(_) => unreachable!("it needs no connection"),
+        ServiceVerb::Standby(arguments) => standby::run(connection, arguments).await,
+        ServiceVerb::Client(_) | ServiceVerb::ForcePrimary(_) => {
+            unreachable!("it needs no connection")
+        }
     }
 }
 

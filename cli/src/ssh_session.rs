@@ -107,7 +107,7 @@ pub(crate) fn run(mut arguments: Arguments) -> Result<(), CommandError> {
         | Verb::Git(_)
         | Verb::ManPages(_)
         | Verb::Machine
-        | Verb::Service(ServiceVerb::Client(_))
+        | Verb::Service(ServiceVerb::Client(_) | ServiceVerb::ForcePrimary(_))
         | Verb::Cluster(ClusterVerb::Init(_) | ClusterVerb::Recover(_) | ClusterVerb::Upgrade(_)) =>
         {
             return Err(needs_own_machine());

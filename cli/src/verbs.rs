@@ -248,6 +248,9 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> Result<(), CommandEr
         Verb::Keep(verb) => connected(global, &verb, keep::run),
         Verb::Git(verb) => wait(git::run(&verb, global)),
         Verb::Service(service::ServiceVerb::Client(verb)) => service::run_client(&verb),
+        Verb::Service(service::ServiceVerb::ForcePrimary(verb)) => {
+            service::force_primary(&verb, output)
+        }
         Verb::Service(verb) => connected(global, &verb, service::run),
         Verb::Offer(verb) => connected(global, &verb, offer::run),
         Verb::Domain(verb) => connected(global, &verb, domain::run),

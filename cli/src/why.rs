@@ -11,6 +11,10 @@ use crate::error::CommandError;
 use crate::last_output;
 use crate::value;
 
+/// The one thing that can be explained without a leader.
+const WITHOUT_LEADER: &str = "While no pacemaker leads, a PostgreSQL that has lost its standby stops serving, because it may \
+    have been replaced. If the standby is dead, `pm service force-primary` on the primary's machine lets it continue";
+
 /// Arguments of `pm why`.
 #[derive(Debug, Args)]
 pub(crate) struct WhyArguments {
@@ -50,6 +54,12 @@ pub(crate) async fn run(
     connection: &Connection,
     arguments: &WhyArguments,
 ) -> Result<(), CommandError> {
+    explain(connection, arguments)
+        .await
+        .map_err(|error| error.without_leader(WITHOUT_LEADER))
+}
+
+async fn explain(connection: &Connection, arguments: &WhyArguments) -> Result<(), CommandError> {
     let mut application = None;
     let mut query = WhyQuery::default();
     let doing = match &arguments.subject {

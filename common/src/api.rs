@@ -40,6 +40,7 @@ pub mod services;
 pub mod sessions;
 pub mod settings;
 pub mod ssh_keys;
+pub mod standby;
 pub mod statistics;
 pub mod tokens;
 pub mod upgrades;

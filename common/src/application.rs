@@ -451,6 +451,9 @@ pub struct ServiceSpec {
     /// Extensions of PostgreSQL that the platform creates in the database.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extensions: Vec<String>,
+    /// True if its managed PostgreSQL has a standby.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub standby: bool,
 }
 
 impl ServiceSpec {

@@ -168,6 +168,7 @@ mod tests {
                 .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
                 .collect(),
             extensions: Vec::new(),
+            standby: false,
         }
     }
 

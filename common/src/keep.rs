@@ -232,6 +232,7 @@ fn service(name: &'static str) -> ServiceSpec {
         parameters: Hidden::default(),
         env: BTreeMap::new(),
         extensions: Vec::new(),
+        standby: false,
     }
 }
 

@@ -43,6 +43,7 @@ pub mod person;
 pub mod project;
 pub mod protocol;
 pub mod public_url;
+pub mod replication;
 pub mod repository;
 pub mod revision;
 pub mod rights;

@@ -27,4 +27,7 @@ pub struct Peer {
     pub port: u16,
     /// Its current addresses, each as `HOST:PORT`.
     pub targets: Vec<String>,
+    /// True if connections must be closed when its target changes, because the old one may be dead or replaced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fails_over: bool,
 }

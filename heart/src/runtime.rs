@@ -293,6 +293,10 @@ pub fn offered() -> BTreeMap<PluginName, Vec<String>> {
                 .unwrap_or_default(),
         };
         versions.extend(fetchable(runtime.name()).map(|_| FETCHED.to_owned()));
+        let installed = INSTALLED.get(runtime.name());
+        versions.extend(
+            installed.and_then(|installed| crate::server::icu_version(runtime.name(), installed)),
+        );
         if runtime.name() == IMAGE {
             versions.extend(crate::image::abilities().map(|ability| ability.version().to_owned()));
         }

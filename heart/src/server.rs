@@ -1,4 +1,4 @@
-//! `pm server`: creates the data directory of a managed server if necessary, then executes the server.
+//! `pm server`: creates the data directory of a managed server if necessary, then runs the server.
 //!
 //! ```text
 //! /data/data/lock        held by the server and all its processes: never are there two for the same data
@@ -7,7 +7,8 @@
 //! Each kind of server has a file here, which says how to find and start its programs. The administrator's password
 //! comes in a variable, and is passed on without appearing in arguments or files.
 //!
-//! To read how PostgreSQL changes its major version, read `upgrade`, then `conversion`.
+//! To read how PostgreSQL changes its major version, read `upgrade`, then `conversion`. For its standby, read
+//! `supervisor`.
 
 mod conversion;
 mod mariadb;
@@ -15,6 +16,7 @@ mod missing;
 mod postgres;
 mod redis;
 mod replay;
+mod supervisor;
 mod upgrade;
 
 use std::env;
@@ -33,6 +35,8 @@ use serde_json::Value;
 use crate::runtime::Language;
 
 pub(crate) use self::missing::watch_programs;
+pub(crate) use self::postgres::icu_version;
+pub use self::supervisor::force::LeasedPrimary;
 
 /// The argument that makes the server listen only on this machine.
 pub(crate) const LOCAL: &str = "local";
@@ -53,8 +57,8 @@ pub struct ServerKind {
     pub runtime: &'static str,
     /// How to find its versions.
     pub programs: Language,
-    /// Builds the command that starts the server.
-    command: fn(&ServerSettings) -> io::Result<Command>,
+    /// Runs the server until it is stopped.
+    run: fn(ServerSettings) -> io::Result<()>,
 }
 
 /// All kinds of servers.
@@ -88,15 +92,17 @@ pub fn main() -> ExitCode {
             Err(error) => error.to_string(),
         }
     } else {
-        let Err(error) = start();
-        format!("could not start the server: {error}")
+        match start() {
+            Ok(()) => return ExitCode::SUCCESS,
+            Err(error) => format!("could not run the server: {error}"),
+        }
     };
     // If stderr is closed, there is still the exit code.
     writeln!(io::stderr(), "{why}").unwrap_or_default();
     ExitCode::FAILURE
 }
 
-fn start() -> Result<std::convert::Infallible, io::Error> {
+fn start() -> io::Result<()> {
     let mut words = env::args_os().skip(2);
     let usage = || io::Error::other("`pm server` is started by the heart: KIND PROGRAM");
     let (kind, program) = (
@@ -108,13 +114,16 @@ fn start() -> Result<std::convert::Infallible, io::Error> {
     let is_local = words.next().is_some_and(|word| word == LOCAL);
     let port = variable("PORT")?.parse().map_err(io::Error::other)?;
     let order = ServerSettings::from_environment(program.into(), port, is_local)?;
-    let lock = lock(&order.data, FlockOperation::NonBlockingLockExclusive)?;
-    let mut command = (kind.command)(&order)?;
+    let _lock = lock(&order.data, FlockOperation::NonBlockingLockExclusive)?;
+    (kind.run)(order)
+}
+
+/// Replaces this process with a server.
+fn execute(mut command: Command) -> io::Result<()> {
     let error = command
         .env_remove(PASSWORD)
         .env_remove("PM_SERVICES")
         .exec();
-    drop(lock);
     let program = command.get_program().display().to_string();
     Err(io::Error::new(error.kind(), format!("{program}: {error}")))
 }

@@ -54,6 +54,7 @@ mod services;
 mod sessions;
 mod settings;
 mod ssh_keys;
+mod standby;
 mod statistics;
 mod suggested_services;
 mod table;

@@ -18,6 +18,7 @@ mod redis;
 mod renewal;
 mod servers;
 mod shared_directory;
+mod standby;
 mod transfer;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +29,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use common::api::services::ServiceSize;
+use common::api::standby::DatabaseActivity;
 use common::application::ServiceSpec;
 use common::assignment::ServiceCredentials;
 use common::id::{ApplicationId, ApplicationName, PluginName, ServiceName};
@@ -46,6 +48,7 @@ use pacemaker_core::records::services::Offer;
 pub(crate) use self::beside::{DataBeside, Swap};
 pub(crate) use self::postgres::wal::{LogState, WalReader};
 pub(crate) use self::providing::ServiceDuty;
+pub(crate) use self::standby::Standbys;
 pub(crate) use self::transfer::{Content, ImportTarget, Transfer};
 
 /// All providers.
@@ -155,6 +158,14 @@ trait Provider: Sync {
         Ok(None)
     }
 
+    /// The sessions of a database.
+    async fn activity(&self, _: ServiceRequest) -> io::Result<DatabaseActivity> {
+        Err(io::Error::new(
+            io::ErrorKind::Unsupported,
+            "only PostgreSQL reports its activity",
+        ))
+    }
+
     /// Reads what the provider copies, from the live data or from other data next to it.
     async fn export(&self, _: ServiceRequest, _: Option<DataBeside>) -> io::Result<Content> {
         Ok(stream::empty().boxed())
@@ -225,6 +236,7 @@ pub(crate) async fn check(name: &PluginName, offer: Offer, means: &ProviderConte
             parameters: Hidden::default(),
             env: BTreeMap::new(),
             extensions: Vec::new(),
+            standby: false,
         },
         password: 0,
         offer: Some(offer),
@@ -245,14 +257,7 @@ pub(crate) async fn version(
     service: &ServiceName,
     means: &ProviderContext,
 ) -> io::Result<String> {
-    let known = means
-        .replica
-        .read(|state| state.applications().get(&application).cloned());
-    let gone = || io::Error::new(io::ErrorKind::NotFound, "the service was deleted");
-    let known = known.ok_or_else(gone)?;
-    let mut services = known.services.iter();
-    let service = services.find(|one| one.name == *service).ok_or_else(gone)?;
-    let order = existing(&known, service, means)?;
+    let order = named(application, service, means)?;
     let asked = tokio::time::timeout(CONNECT_LIMIT, provider(&order)?.check(order));
     let said = asked.await.map_err(io::Error::from)??;
     let mut words = said.split([' ', '-']);
@@ -281,6 +286,32 @@ pub(crate) async fn sizes(application: ApplicationId, means: &ProviderContext) -
         }
     });
     join_all(sizes).await
+}
+
+/// Asks a database about its sessions.
+pub(crate) async fn activity(
+    application: ApplicationId,
+    service: &ServiceName,
+    means: &ProviderContext,
+) -> io::Result<DatabaseActivity> {
+    let order = named(application, service, means)?;
+    tokio::time::timeout(CONNECT_LIMIT, provider(&order)?.activity(order)).await?
+}
+
+/// A request about the service with this name.
+fn named(
+    application: ApplicationId,
+    service: &ServiceName,
+    means: &ProviderContext,
+) -> io::Result<ServiceRequest> {
+    let known = means
+        .replica
+        .read(|state| state.applications().get(&application).cloned());
+    let gone = || io::Error::new(io::ErrorKind::NotFound, "the service was deleted");
+    let known = known.ok_or_else(gone)?;
+    let mut services = known.services.iter();
+    let service = services.find(|one| one.name == *service).ok_or_else(gone)?;
+    existing(&known, service, means)
 }
 
 /// A request about an existing service.

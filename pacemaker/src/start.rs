@@ -47,7 +47,7 @@ use crate::raft::{self, Proposer};
 use crate::replica::Replica;
 use crate::repositories::{AbandonedPreviews, Repositories};
 use crate::sealing::Sealer;
-use crate::services::ServiceDuty;
+use crate::services::{ServiceDuty, Standbys};
 use crate::spreading::Spreading;
 use crate::statistics::Rounds;
 use crate::{scraper, ssh, thread};
@@ -239,6 +239,10 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
     let backups = BackupKeeper::new(proposer, &api.leader, one_offs, &api.packages);
     let services = ServiceDuty::new(proposer, one_offs.means(), &api.job_logs);
     tasks.spawn(duties.clone().run(services));
+    tasks.spawn(duties.clone().run(Standbys {
+        proposer: proposer.clone(),
+        means: one_offs.means(),
+    }));
     tasks.spawn(duties.clone().run(api.image_updates.clone()));
     tasks.spawn(duties.clone().run(api.meter()));
     tasks.spawn(duties.clone().run(Expiries {

@@ -202,7 +202,7 @@ pub(super) async fn follow(
     }
 }
 
-async fn wait_until(
+pub(super) async fn wait_until(
     connection: &Connection,
     (application, service): (ApplicationId, &ServiceName),
     doing: &str,

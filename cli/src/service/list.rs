@@ -6,9 +6,11 @@ use agent::now;
 use common::api::applications::ServiceView;
 use common::api::recovery::ArchiveView;
 use common::api::services::{OrderView, SIZES};
+use common::api::standby::{ACTIVITY, DatabaseActivity};
 use common::api::{ApplicationView, NoQuery};
 use common::id::{ApplicationName, ServiceName};
 use futures_util::future::join_all;
+use host::printable;
 use serde::Serialize;
 
 use super::{ServiceTarget, find, recover};
@@ -117,6 +119,8 @@ struct ServiceOutput {
     bytes: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     archive: Option<ArchiveView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    activity: Option<DatabaseActivity>,
 }
 
 pub(super) async fn show(
@@ -127,10 +131,18 @@ pub(super) async fn show(
     let (application, service) = find(connection, target, &doing).await?;
     let bytes = sizes(connection, &application).await.remove(&service.name);
     let archive = recover::archive(connection, &application, &service).await;
+    let names = (application.id, service.name.clone());
+    // Only PostgreSQL reports this, only to developers, and only while it runs.
+    let activity = connection
+        .client
+        .get(&ACTIVITY, names, &NoQuery {})
+        .await
+        .ok();
     let shown = ServiceOutput {
         service,
         bytes,
         archive,
+        activity,
     };
     connection
         .output
@@ -142,23 +154,17 @@ fn in_words(application: &ApplicationView, shown: &ServiceOutput) -> String {
         service,
         bytes: size,
         archive,
+        activity,
     } = shown;
     let mut lines = vec![format!(
         "{} of {}: {}",
         service.name, application.name, service.plugin
     )];
-    if let Some(server) = &service.server {
-        let typed = typed_in(server.as_str(), &application.workspace);
-        lines.push(format!(
-            "server   {server}, which the cluster runs (`pm logs {typed}`)"
-        ));
-    }
-    if let Some(upgrade) = &service.upgraded {
-        lines.push(format!("version  {}", super::upgrade::in_words(upgrade)));
-    }
+    lines.extend(server_lines(application, service));
     if let Some(size) = size {
         lines.push(format!("size     {}", bytes(*size)));
     }
+    lines.extend(activity.iter().flat_map(activity_lines));
     lines.push(match service.plan {
         Some(plan) => format!(
             "backups  every {} h, the last {} are kept",
@@ -196,4 +202,54 @@ fn in_words(application: &ApplicationView, shown: &ServiceOutput) -> String {
         lines.join("\n"),
         table(&["BACKUP", "MADE", "SIZE", "ORIGIN", "EXPIRES"], rows)
     )
+}
+
+fn server_lines(application: &ApplicationView, service: &ServiceView) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some(server) = &service.server {
+        let typed = typed_in(server.as_str(), &application.workspace);
+        lines.push(format!(
+            "server   {server}, which the cluster runs (`pm logs {typed}`)"
+        ));
+    }
+    if let Some(standby) = &service.standby {
+        lines.push(format!("standby  {}", standby.summary));
+        lines.extend(
+            standby
+                .trouble
+                .iter()
+                .map(|why| format!("problem  {}", printable(why))),
+        );
+    }
+    let cost = service.cost_of_loss(&typed_application(application));
+    lines.extend(cost.map(|cost| format!("standby  none. {cost}")));
+    if let Some(upgrade) = &service.upgraded {
+        lines.push(format!("version  {}", super::upgrade::in_words(upgrade)));
+    }
+    lines
+}
+
+fn activity_lines(activity: &DatabaseActivity) -> Vec<String> {
+    let mut lines = vec![format!(
+        "clients  {} of {} connections",
+        activity.connections, activity.connections_max
+    )];
+    lines.extend(
+        activity
+            .lag_bytes
+            .map(|lag| format!("lag      the standby has {} left to apply", bytes(lag))),
+    );
+    for session in &activity.slow {
+        let label = if session.blocked_by.is_empty() {
+            "slow"
+        } else {
+            "locked"
+        };
+        lines.push(format!(
+            "{label:8} {}: {}",
+            session.in_words(),
+            printable(&session.query)
+        ));
+    }
+    lines
 }

@@ -35,8 +35,8 @@ pub(super) async fn run(
     let doing = format!("move a service of `{}` to node {to}", target.application);
     let (application, service) = find(connection, target, &doing).await?;
     let name = &service.name;
-    // The cluster explains that a shared directory needs no move.
-    if !yes && !service.is_shared_directory() {
+    // The cluster explains that a shared directory needs no move. A switchover is too short to ask about.
+    if !yes && !service.is_shared_directory() && service.standby.is_none() {
         let what = match &service.server {
             Some(server) => format!("`{server}`, the server of `{name}`,"),
             None => format!("`{}`, with all its directories,", application.name),

@@ -19,6 +19,7 @@ use crate::id::{
 use crate::instance::{Failure, GoneInstance, InstanceGoal, InstanceState};
 use crate::keep::KeptPath;
 use crate::manifest::service::FILESYSTEM;
+use crate::manifest::service::POSTGRES;
 use crate::origin::Origin;
 use crate::revision::Revision;
 use crate::rights::UserRole;
@@ -341,6 +342,9 @@ pub struct ServiceView {
     /// The last upgrade of its managed server, as long as the old data is kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgraded: Option<UpgradeView>,
+    /// The standby of its managed server, if one is wanted or is being removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<super::standby::StandbyView>,
 }
 
 impl ServiceView {
@@ -529,5 +533,35 @@ impl From<&crate::application::ServiceSpec> for SuggestedService {
             plugin: spec.plugin.clone(),
             env: env.collect(),
         }
+    }
+}
+
+impl ServiceView {
+    /// The cost of losing the machine of a managed server that has no standby, and how to recover. `application` is the
+    /// name with its options, as typed in a command.
+    #[must_use]
+    pub fn cost_of_loss(&self, application: &str) -> Option<String> {
+        if self.server.is_none() || self.standby.is_some() {
+            return None;
+        }
+        let name = &self.name;
+        let is_postgres = self
+            .kind
+            .as_ref()
+            .is_some_and(|kind| kind.as_str() == POSTGRES);
+        let lost = if self.plan.is_none() && self.backups.is_empty() {
+            "all its data is lost, because it has no backups".to_owned()
+        } else {
+            let archive = if is_postgres { " or archived log" } else { "" };
+            format!(
+                "everything since the last backup{archive} is lost; `pm node remove` and `pm service restore {application} {name}` recover the rest"
+            )
+        };
+        let remedy = if is_postgres {
+            format!("`pm service standby {application} {name}` adds a standby")
+        } else {
+            "Only PostgreSQL can have a standby".to_owned()
+        };
+        Some(format!("If its machine is lost, {lost}. {remedy}."))
     }
 }

@@ -83,7 +83,7 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
         let path = Path::root().key("services").index(index).key("name");
         service_names.claim(service.get("name"), &path, str::to_owned, faults);
         check_directory(service, &path, faults);
-        check_extensions(service, index, faults);
+        check_postgres_keys(service, index, faults);
     }
 }
 
@@ -164,16 +164,22 @@ fn check_directory(node: &Node, path: &Path, faults: &mut Faults) {
     }
 }
 
-/// Only PostgreSQL has extensions. What the name of an offer stands for is not known here.
-fn check_extensions(node: &Node, index: usize, faults: &mut Faults) {
-    if let Some(extensions) = node.entry("extensions")
-        && let Some(plugin) = node.get("plugin").and_then(Node::text)
-        && service::names().any(|name| name == plugin)
-        && service::server(plugin).is_none_or(|server| server.shared != service::POSTGRES)
-    {
-        let path = Path::root().key("services").index(index).key("extensions");
-        let message = "only a PostgreSQL database has extensions";
-        faults.push(extensions.place, &path, message);
+/// Only PostgreSQL has extensions and a standby. What the name of an offer stands for is not known here.
+fn check_postgres_keys(node: &Node, index: usize, faults: &mut Faults) {
+    let plugin = node.get("plugin").and_then(Node::text);
+    let is_other = plugin.is_some_and(|plugin| {
+        service::names().any(|name| name == plugin)
+            && service::server(plugin).is_none_or(|server| server.shared != service::POSTGRES)
+    });
+    for (key, what) in [("extensions", "extensions"), ("standby", "a standby")] {
+        if let Some(entry) = node.entry(key).filter(|_| is_other) {
+            let path = Path::root().key("services").index(index).key(key);
+            faults.push(
+                entry.place,
+                &path,
+                format!("only a PostgreSQL database has {what}"),
+            );
+        }
     }
 }
 

@@ -329,6 +329,7 @@ fn service(node: &Node) -> Read<ServiceSpec> {
         ),
         env: variables(node)?,
         extensions: items(node, "extensions").map(text).collect::<Read<_>>()?,
+        standby: boolean(node, "standby")?,
     })
 }
 

@@ -20,7 +20,7 @@ const PRIVATE: &str = "-c listen_addresses= -c autovacuum=off -k \"$PGHOST\"";
 /// The time limit for a server to start or stop, in seconds. After a crash, it reads its log again.
 const PATIENCE: &str = "86400";
 /// Overrides settings that an application may have given its database.
-const SESSION: &str = "-c search_path=pg_catalog -c role=none -c statement_timeout=0 -c lock_timeout=0 \
+pub(super) const SESSION: &str = "-c search_path=pg_catalog -c role=none -c statement_timeout=0 -c lock_timeout=0 \
     -c default_transaction_read_only=off";
 /// Removes databases whose `DROP` was interrupted, which PostgreSQL marks with this limit. `pg_upgrade` refuses them.
 const FINISH_DROPS: &str =
@@ -35,7 +35,7 @@ ORDER BY c.oid, attnum \gexec
 ";
 /// Rebuilds indexes whose order may have changed with the libraries of the new programs: those with a collation other
 /// than `C` (950) and `POSIX` (951). PostgreSQL knows whether that of the database (100) has changed.
-const REINDEX: &str = r"
+pub(super) const REINDEX: &str = r"
 SELECT datcollversion IS DISTINCT FROM pg_database_collation_actual_version(oid) AS changed
 FROM pg_database WHERE datname = current_database() \gset
 SELECT format('REINDEX INDEX %s', c.oid::regclass) FROM pg_index JOIN pg_class c ON c.oid = indexrelid

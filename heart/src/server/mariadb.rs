@@ -17,7 +17,7 @@ pub(super) const MARIADB: ServerKind = ServerKind {
         collections: &["/usr/*/"],
         ..Language::USUAL
     },
-    command,
+    run: |settings| super::execute(command(&settings)?),
 };
 
 fn command(order: &ServerSettings) -> io::Result<Command> {

@@ -2,15 +2,17 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use common::manifest::service::ADMINISTRATOR;
+use common::replication::ICU_PREFIX;
 use host::{create_private, remove_if_present};
 use rcgen::{CertificateParams, KeyPair};
 use rustix::fs::{Mode, OFlags, open};
 
-use super::{ServerKind, ServerSettings, input, run};
+use super::{PASSWORD, ServerKind, ServerSettings, input, run};
 use crate::runtime::{Installed, Language};
 
 /// Runs in the major version that created the data.
@@ -26,7 +28,7 @@ pub(super) const POSTGRES: ServerKind = ServerKind {
         lacks: |program| !program.with_file_name("initdb").exists(),
         ..Language::USUAL
     },
-    command,
+    run: super::supervisor::run,
 };
 
 /// The name of the live data directory.
@@ -35,12 +37,12 @@ pub(super) const LIVE: &str = "postgres";
 const VERSION: &str = "PG_VERSION";
 /// More than a number and a line break.
 const VERSION_MAX_BYTES: u64 = 16;
-/// Access rules: all users from all addresses, with a password.
-const ACCESS: &str = "host all all all scram-sha-256\n";
+/// Access rules: all users from all addresses, with a password. Only the administrator's account may replicate.
+const ACCESS: &str = "host all all all scram-sha-256\nhost replication all all scram-sha-256\n";
 
-fn command(order: &ServerSettings) -> io::Result<Command> {
-    remove_partial_copies(&order.data)?;
-    let data = order.directory(LIVE, |data| {
+/// Creates the data directory, unless it exists.
+pub(super) fn create_data(order: &ServerSettings) -> io::Result<()> {
+    let created = order.directory(LIVE, |data| {
         // The agent's list of programs may be older than the last `apt-get`.
         let newest = newest()?;
         let mut init = initdb(&newest.program, data, order)?;
@@ -48,7 +50,17 @@ fn command(order: &ServerSettings) -> io::Result<Command> {
             init.args(["--locale-provider=icu", "--icu-locale=und"]);
         }
         run(&mut init)
-    })?;
+    });
+    created.map(drop)
+}
+
+/// The command that starts the server on an address, with the settings in a file in addition to ours.
+pub(super) fn command(
+    order: &ServerSettings,
+    address: SocketAddr,
+    file: &Path,
+) -> io::Result<Command> {
+    let data = order.data.join(LIVE);
     let program = of_version(major_of_data(&data)?)?;
     // We hold the lock, so no server uses the data: this file was left by a power cut.
     remove_if_present(&data.join("postmaster.pid"))?;
@@ -57,11 +69,9 @@ fn command(order: &ServerSettings) -> io::Result<Command> {
     let (memory, cached) = (order.memory >> 20, order.memory >> 18);
     let encryption = encryption(&program, &order.data)?;
     let settings = [
-        format!("port={}", order.port),
-        format!(
-            "listen_addresses={}",
-            if order.is_local { "localhost" } else { "*" }
-        ),
+        format!("port={}", address.port()),
+        format!("listen_addresses={}", address.ip()),
+        format!("config_file={}", file.display()),
         "unix_socket_directories=".to_owned(),
         format!("hba_file={}", access.display()),
         format!("shared_buffers={memory}MB"),
@@ -72,7 +82,11 @@ fn command(order: &ServerSettings) -> io::Result<Command> {
         "random_page_cost=1.1".to_owned(),
     ];
     let mut command = Command::new(program);
-    command.arg("-D").arg(&data);
+    command
+        .arg("-D")
+        .arg(&data)
+        .env_remove(PASSWORD)
+        .env_remove("PM_SERVICES");
     for setting in settings.into_iter().chain(encryption) {
         command.arg("-c").arg(setting);
     }
@@ -119,6 +133,27 @@ fn has_icu(installed: &Installed) -> bool {
         15 => options.contains("--with-icu"),
         16.. => !options.contains("--without-icu"),
     }
+}
+
+/// The pseudo-version that names the ICU library of a runtime's newest program, if the runtime is PostgreSQL.
+pub(crate) fn icu_version(runtime: &str, installed: &[Installed]) -> Option<String> {
+    const LIBRARY: &str = "libicuuc.so.";
+    /// The names of a program's libraries are near its beginning.
+    const HEAD_BYTES: u64 = 2 << 20;
+    let newest = installed.last().filter(|_| runtime == POSTGRES.runtime)?;
+    let mut head = Vec::new();
+    File::open(&newest.program)
+        .ok()?
+        .take(HEAD_BYTES)
+        .read_to_end(&mut head)
+        .ok()?;
+    let version = head
+        .split(|byte| *byte == 0)
+        .find_map(|name| name.strip_prefix(LIBRARY.as_bytes()));
+    Some(format!(
+        "{ICU_PREFIX}{}",
+        String::from_utf8_lossy(version.unwrap_or(b"none"))
+    ))
 }
 
 /// The options with which a program was built; empty if they are unknown.

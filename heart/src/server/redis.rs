@@ -18,7 +18,7 @@ pub(super) const REDIS: ServerKind = ServerKind {
         program: "redis-server",
         ..Language::USUAL
     },
-    command,
+    run: |settings| super::execute(command(&settings)?),
 };
 
 /// The beginning of the default account's line in the file of accounts.

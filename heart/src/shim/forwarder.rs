@@ -6,7 +6,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 use tokio::runtime::Runtime;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::interfaces::{self, VISITOR};
 use super::network::Network;
@@ -111,9 +112,13 @@ async fn listen_inside(network: &Network, inside: &Inside) -> io::Result<()> {
                 .await?;
         }
         let (peer, file) = (named.peer.clone(), network.peers_file.clone());
-        tokio::spawn(serve(listener, move |turn| {
-            connect_to_peer(peer.clone(), file.clone(), turn)
-        }));
+        if peer.fails_over {
+            tokio::spawn(serve_failing_over(listener, peer, file));
+        } else {
+            tokio::spawn(serve(listener, move |turn| {
+                connect_to_peer(peer.clone(), file.clone(), turn)
+            }));
+        }
     }
     for server in network
         .name_servers
@@ -183,6 +188,14 @@ async fn serve<F>(listener: TcpListener, connect: impl Fn(usize) -> F)
 where
     F: Future<Output = io::Result<TcpStream>> + Send + 'static,
 {
+    accept(&listener, connect, &CancellationToken::new()).await;
+}
+
+/// The same, and closes all these connections when `close` is canceled.
+async fn accept<F>(listener: &TcpListener, connect: impl Fn(usize) -> F, close: &CancellationToken)
+where
+    F: Future<Output = io::Result<TcpStream>> + Send + 'static,
+{
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut turn = std::process::id() as usize;
     while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
@@ -192,11 +205,45 @@ where
         };
         turn = turn.wrapping_add(1);
         let server = connect(turn);
-        tokio::spawn(async move {
+        tokio::spawn(close.clone().run_until_cancelled_owned(async move {
             let _permit = permit;
             join(client, server).await;
-        });
+        }));
     }
+}
+
+/// Serves a database with a standby. After a failover, connections to the old primary are closed: if its machine is
+/// dead, clients would wait for many minutes.
+async fn serve_failing_over(listener: TcpListener, mut peer: Peer, file: PathBuf) {
+    loop {
+        let close = CancellationToken::new();
+        let connect = |turn| connect_to_peer(peer.clone(), file.clone(), turn);
+        let changed = async {
+            loop {
+                if let Some(targets) =
+                    current_targets(&peer, &file).filter(|targets| *targets != peer.targets)
+                {
+                    return targets;
+                }
+                sleep_until(Instant::now() + RETRY_PAUSE).await;
+            }
+        };
+        let targets = tokio::select! {
+            () = accept(&listener, connect, &close) => return,
+            targets = changed => targets,
+        };
+        close.cancel();
+        peer.targets = targets;
+    }
+}
+
+/// The targets of a peer in the heart's file.
+fn current_targets(peer: &Peer, file: &Path) -> Option<Vec<String>> {
+    let peers: Vec<Peer> = serde_json::from_slice(&fs::read(file).ok()?).ok()?;
+    peers
+        .into_iter()
+        .find(|one| one.names == peer.names)
+        .map(|one| one.targets)
 }
 
 /// Copies in both directions. A failure resets both connections, so that neither side mistakes it for the end.
@@ -244,14 +291,7 @@ async fn join(mut client: TcpStream, server: impl Future<Output = io::Result<Tcp
 async fn connect_to_peer(peer: Peer, file: PathBuf, turn: usize) -> io::Result<TcpStream> {
     let deadline = Instant::now() + PEER_PATIENCE;
     while Instant::now() < deadline {
-        let newer = fs::read(&file)
-            .ok()
-            .and_then(|text| serde_json::from_slice::<Vec<Peer>>(&text).ok());
-        let newer = newer
-            .into_iter()
-            .flatten()
-            .find(|one| one.names == peer.names);
-        let targets = &newer.as_ref().unwrap_or(&peer).targets;
+        let targets = current_targets(&peer, &file).unwrap_or_else(|| peer.targets.clone());
         for target in targets
             .iter()
             .cycle()

@@ -109,6 +109,7 @@ commands! {
     services::replaced { DeleteBackup }
     services::servers { MakeServer, RemoveServer }
     services::test_restores { NoteTestRestore }
+    services::standby { SetStandby, StepReplication }
     services::transfer { NoteTransfer }
     services::upgrades { UpgradeServer, NoteUpgrade }
     services::uploads { AddUpload }

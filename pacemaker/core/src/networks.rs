@@ -10,6 +10,7 @@ use common::id::{ApplicationId, NodeId};
 use common::image::Ability;
 use common::manifest::service::KINDS;
 use common::peers::{AssignedNetwork, Peer};
+use common::replication::fails_over;
 use common::secret::Hidden;
 use serde_json::{Value, json};
 
@@ -31,7 +32,7 @@ impl State {
         (application, version, spec): (&Application, &Version, &InstanceTypeSpec),
         credentials: &mut ServiceCredentials,
     ) -> Option<AssignedNetwork> {
-        if !spec.wants_network()
+        if !(spec.wants_network() || version.has_failover())
             || !has_ability(&self.nodes.get(&node)?.node.description, Ability::Network)
         {
             return None;
@@ -57,6 +58,7 @@ impl State {
                     .iter()
                     .map(|one| one.address.to_string())
                     .collect(),
+                fails_over: false,
             })
             .collect();
         for service in &version.spec.services {
@@ -68,6 +70,9 @@ impl State {
                         names: names(service.name.as_str(), &[]),
                         port,
                         targets,
+                        fails_over: credentials
+                            .get(service.name.as_str())
+                            .is_some_and(|one| fails_over(one.reveal())),
                     },
                 );
             }
@@ -147,11 +152,12 @@ impl Transition<'_> {
             .flat_map(|one| one.versions.values());
         let versions = versions.filter(|version| {
             !version.instances.is_empty()
-                && version
-                    .spec
-                    .instance_types
-                    .iter()
-                    .any(InstanceTypeSpec::wants_network)
+                && (version.has_failover()
+                    || version
+                        .spec
+                        .instance_types
+                        .iter()
+                        .any(InstanceTypeSpec::wants_network))
         });
         let nodes: BTreeSet<NodeId> = versions
             .flat_map(|version| state.instances_of(version))

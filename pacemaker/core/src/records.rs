@@ -15,6 +15,7 @@ pub mod nodes;
 pub mod notifications;
 pub mod outcome;
 pub mod people;
+pub mod replication;
 pub mod repositories;
 pub mod services;
 pub mod settings;

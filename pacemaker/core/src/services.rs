@@ -29,6 +29,7 @@ pub(crate) mod renewal;
 pub(crate) mod replaced;
 pub(crate) mod servers;
 mod shared_directories;
+pub mod standby;
 pub(crate) mod test_restores;
 pub(crate) mod transfer;
 pub(crate) mod upgrades;
@@ -122,8 +123,11 @@ impl LogCommand for RecordServices {
             if let Some(application) = change.application(target.application) {
                 application.services.clear();
             }
-        } else if let Some(version) = change.version(target.application, target.version) {
-            version.credentials = Some(self.credentials.clone());
+        } else {
+            let credentials = change.follow_standby_keys(target, self.credentials.clone());
+            if let Some(version) = change.version(target.application, target.version) {
+                version.credentials = Some(credentials);
+            }
         }
         Ok(Outcome::Done)
     }

@@ -89,6 +89,7 @@ async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
     api.replica.read(|state| {
         let problems = &mut status.problems;
         problems.extend(state.problems_of_data());
+        problems.extend(state.problems_of_standbys());
         problems.extend(state.problems_of_certificates(wall_clock()));
         problems.extend(state.problems_of_backups(wall_clock()));
         problems.extend(state.reach_in_words(&sightings));

@@ -328,6 +328,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, ServiceRequest>) -> ApiResul
             parameters: Hidden::default(),
             env: BTreeMap::new(),
             extensions: Vec::new(),
+            standby: false,
         },
     });
     let job = match api.propose(call.key.once(command)).await? {
@@ -360,6 +361,7 @@ async fn attach(
         parameters: Hidden::default(),
         env: BTreeMap::new(),
         extensions: Vec::new(),
+        standby: false,
     };
     let attached = Some((service, of));
     change_attached(&api, call.key, (application, name), attached).await

@@ -53,6 +53,7 @@ pub(super) async fn complete(
                 .map(|(name, template)| (name.to_string(), template))
                 .collect(),
             extensions: Vec::new(),
+            standby: false,
         };
         let offered = api
             .replica
@@ -181,6 +182,7 @@ pub(super) async fn share_media(
         parameters: Hidden::default(),
         env: [].into(),
         extensions: Vec::new(),
+        standby: false,
     };
     add(
         api,

@@ -6,7 +6,7 @@ use crate::http::{
     cluster_backups, crons, disks, dns, domains, git, hostnames, imports, jobs, join, keep,
     log_drains, log_search, moves, nodes, notifications, offers, packages, people, recovery,
     registries, replicas, reports, repositories, routes, runs, runtimes, second_factor, services,
-    sessions, settings, ssh_keys, statistics, tokens, upgrades, usage, user_tokens, why,
+    sessions, settings, ssh_keys, standby, statistics, tokens, upgrades, usage, user_tokens, why,
     workspaces,
 };
 
@@ -54,6 +54,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         upgrades::endpoints,
         buckets::endpoints,
         recovery::endpoints,
+        standby::endpoints,
         settings::endpoints,
         statistics::endpoints,
         changes::endpoints,

@@ -1,5 +1,6 @@
 //! `paasmaker.service.postgres`: a database and its owner on a PostgreSQL server.
 
+mod activity;
 mod beside;
 mod extensions;
 pub(super) mod wal;
@@ -7,6 +8,7 @@ pub(super) mod wal;
 use std::io;
 
 use async_trait::async_trait;
+use common::api::standby::DatabaseActivity;
 use common::manifest::service;
 use postgres_protocol::password::scram_sha_256;
 use tokio_postgres::{Client, Config, NoTls};
@@ -76,6 +78,10 @@ impl Provider for Postgres {
     async fn size(&self, order: ServiceRequest) -> io::Result<Option<u64>> {
         let Account { name, .. } = Account::of(&order)?;
         size(&connect(&order).await?, &name).await
+    }
+
+    async fn activity(&self, order: ServiceRequest) -> io::Result<DatabaseActivity> {
+        activity::read(&order).await
     }
 
     async fn prepare(&self, order: ServiceRequest, number: u64) -> io::Result<Option<String>> {

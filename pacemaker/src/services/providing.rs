@@ -119,6 +119,7 @@ impl ServiceDuty {
         if told.is_none() && work.goal == ServiceGoal::Present {
             self.tell_left(work).await;
             self.tell_overridden(work).await;
+            self.tell_without_standby(work).await;
         }
         let told = told.get_or_insert_default();
         let has_ended = |state: &State| (!state.waits_for_services(job)).then_some(());
@@ -197,6 +198,23 @@ impl ServiceDuty {
         });
         for warning in warnings.unwrap_or_default() {
             self.tell(work.job, &format!("notice: {warning}\n")).await;
+        }
+    }
+
+    /// Reports which services get no standby, although their manifest asks for one.
+    async fn tell_without_standby(&self, work: &ServiceWork) {
+        for service in work.services.iter().filter(|service| service.standby) {
+            let source = self
+                .means
+                .replica
+                .read(|state| state.source_of(work.application, service));
+            if !matches!(source, Source::Own(_)) {
+                let line = format!(
+                    "notice: service `{}` gets no standby, because it is on an administrator's server; only managed servers have one\n",
+                    service.name
+                );
+                self.tell(work.job, &line).await;
+            }
         }
     }
 

@@ -5,8 +5,9 @@ use std::io;
 use std::time::Duration;
 
 use common::application::ServiceSpec;
-use common::id::{ApplicationId, PluginName};
+use common::id::{ApplicationId, PluginName, ServiceName};
 use common::manifest::service::Server;
+use common::secret::Secret;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, MakeServer, RemoveServer};
 use pacemaker_core::services::ServerState;
@@ -99,11 +100,17 @@ impl ManagedService<'_> {
         propose(leading, command).await
     }
 
-    /// Always the same for a service, so it is stored nowhere but on the server and where it is needed.
     fn password(&self) -> String {
-        let purpose = format!("the server of {} {}", self.owner, self.service.name);
-        self.sealer.password(&purpose).reveal().to_owned()
+        password(self.sealer, self.owner, &self.service.name)
+            .reveal()
+            .to_owned()
     }
+}
+
+/// The password of a server's administrator. It is always the same for a service, so it is stored nowhere but on the
+/// server and where it is needed.
+pub(super) fn password(sealer: &Sealer, owner: ApplicationId, service: &ServiceName) -> Secret {
+    sealer.password(&format!("the server of {owner} {service}"))
 }
 
 async fn propose(leading: &TermProposer, command: Command) -> io::Result<()> {

@@ -127,6 +127,11 @@ static SERVICE_TABLE: Table = Table {
             "Extensions of PostgreSQL that the cluster creates in the database.",
             Shape::List(&EXTENSION_NAMES),
         ),
+        Key::optional(
+            "standby",
+            "Keep a second PostgreSQL server on another machine, which takes over if the first one dies.",
+            Shape::Boolean,
+        ),
     ],
 };
 

@@ -12,6 +12,7 @@ mod releases;
 mod repository;
 mod services;
 mod settings;
+mod standby;
 mod timeline;
 mod trouble;
 

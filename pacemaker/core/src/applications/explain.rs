@@ -31,6 +31,7 @@ impl State {
         });
         let mut lines: Vec<String> = lost.collect();
         lines.extend(self.expiry_in_words(application));
+        lines.extend(self.standbys_in_words(application));
         if let Some(job) = self.running_job(application) {
             lines.push(self.job_sentence(job));
             lines.extend(self.waits_of_job(job, sightings));

@@ -46,7 +46,8 @@ pub(super) fn needs_of_version(spec: &VersionSpec) -> Option<Feature> {
         .and_then(|release| release.instance_type.as_ref())
         .map(|_| Feature::third("`instance` of release commands"));
     let of_services = services.iter().map(|service| {
-        (!service.extensions.is_empty()).then_some(Feature::third("`extensions` of services"))
+        (!service.extensions.is_empty() || service.standby)
+            .then_some(Feature::third("`extensions` and `standby` of services"))
     });
     Feature::newest(
         of_types

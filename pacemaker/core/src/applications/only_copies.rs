@@ -34,6 +34,10 @@ impl State {
     pub fn only_copies(&self, node: NodeId) -> Vec<StoredData> {
         let owners = self.applications.values();
         let owners = owners.filter(|one| one.data_node == Some(node) && one.may_have_written());
+        let owners = owners.filter(|one| {
+            one.wanted_standby()
+                .is_none_or(|record| record.successor().is_none_or(|node| self.is_silent(node)))
+        });
         let directories = owners.flat_map(|owner| {
             let names = owner.directory_names();
             let there = names.filter(|name| !owner.lost.contains_key(*name));

@@ -192,6 +192,7 @@ impl State {
                 },
                 server: server.map(|server| server.name.clone()),
                 upgraded: server.and_then(|server| Some(server.last_upgrade()?.1)),
+                standby: server.and_then(|server| self.standby_view(server)),
                 of: application.borrowed.get(&service.name).and_then(|origin| {
                     let other = self.applications.get(&origin.application)?;
                     (service.plugin.as_str() == ATTACHED).then(|| other.name.clone())

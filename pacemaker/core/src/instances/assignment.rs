@@ -8,6 +8,7 @@ use common::id::{InstanceId, InstanceTypeName, JobId, NodeId};
 use common::image::{ImageSpec, RegistryAccess};
 use common::instance::InstanceGoal;
 use common::job::StepName;
+use common::replication::{PLACE, SECOND_PLACE};
 
 use crate::limits::BUILD_TIMEOUT;
 use crate::records::applications::{Application, Version};
@@ -71,7 +72,19 @@ impl State {
         spec: &InstanceTypeSpec,
         (id, goal, node): (InstanceId, InstanceGoal, NodeId),
     ) -> Option<AssignedInstance> {
-        let (env, secrets) = version.environment_of(spec);
+        let (mut env, secrets) = version.environment_of(spec);
+        if application
+            .replication
+            .as_ref()
+            .is_some_and(|one| one.members().next().is_some())
+        {
+            let place = if application.data_node == Some(node) {
+                "primary"
+            } else {
+                SECOND_PLACE
+            };
+            env.insert(PLACE.to_owned(), place.to_owned());
+        }
         let mut services = version.service_credentials();
         Some(AssignedInstance {
             id,

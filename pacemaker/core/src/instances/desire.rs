@@ -73,6 +73,22 @@ impl State {
                 ..TypeDesire::default()
             };
         };
+        if let Some(replication) = &application.replication {
+            // `services::standby` adds and removes the servers besides the primary.
+            let is_member = |one: &&Instance| replication.members().any(|node| node == one.node);
+            let (members, primary): (Vec<_>, Vec<_>) = assigned.into_iter().partition(is_member);
+            let mut desire =
+                RankedInstances::new(self, spec, goal, primary).exclusive_desire(goal, 1);
+            desire.wanted.extend(
+                members
+                    .into_iter()
+                    .map(|one| (one, DesiredInstance::Running)),
+            );
+            desire
+                .wanted
+                .sort_unstable_by_key(|(instance, _)| instance.id);
+            return desire;
+        }
         let quantity = usize::try_from(version.quantity(&spec.name)).unwrap_or(usize::MAX);
         let crew = RankedInstances::new(self, spec, goal, assigned);
         if spec.exclusive {
@@ -214,10 +230,12 @@ impl State {
                 .instance_type(&instance.instance_type)
                 .is_some_and(|spec| spec.exclusive)
         };
-        if !application
-            .versions
-            .get(&instance.version)
-            .is_some_and(is_exclusive)
+        // The servers of a database with a standby fence each other.
+        if application.replication.is_some()
+            || !application
+                .versions
+                .get(&instance.version)
+                .is_some_and(is_exclusive)
         {
             return true;
         }

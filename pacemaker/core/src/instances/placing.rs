@@ -7,7 +7,7 @@ use common::id::{ApplicationId, Generation, InstanceId, InstanceTypeName, NodeId
 use common::instance::{InstanceGoal, InstanceState};
 
 use crate::nodes::suits;
-use crate::records::applications::{Application, Version};
+use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::instances::{Exposure, Instance, ObservedState};
 use crate::records::outcome::{Rejection, stale};
 use crate::transition::{PlacementCache, Transition};
@@ -33,14 +33,35 @@ impl Transition<'_> {
         let goal = self
             .goal_at_once(&placing, node)
             .ok_or_else(|| stale(format!("node {node} cannot run this instance")))?;
+        let target = VersionTarget {
+            application: id,
+            version: number,
+        };
+        let instance_id = self.add_instance(target, instance_type, node, goal);
+        placing.missing = placing.missing.saturating_sub(1);
+        self.placing = Some(placing);
+        if goal == InstanceGoal::Registered && self.is_startable(instance_id) {
+            self.set_goal(instance_id, InstanceGoal::Running, true);
+        }
+        Ok(())
+    }
+
+    /// Adds an instance without any checks.
+    pub(crate) fn add_instance(
+        &mut self,
+        target: VersionTarget,
+        instance_type: &InstanceTypeName,
+        node: NodeId,
+        goal: InstanceGoal,
+    ) -> InstanceId {
         let counter = &mut self.state.counters.instance;
         *counter = counter.saturating_add(1);
         let instance_id = InstanceId(*counter);
         let (index, now) = (self.index(), self.now());
         self.insert_instance(Instance {
             id: instance_id,
-            application: id,
-            version: number,
+            application: target.application,
+            version: target.version,
             instance_type: instance_type.clone(),
             node,
             goal,
@@ -67,12 +88,7 @@ impl Transition<'_> {
             quiet: goal == InstanceGoal::Registered,
             is_moving: false,
         });
-        placing.missing = placing.missing.saturating_sub(1);
-        self.placing = Some(placing);
-        if goal == InstanceGoal::Registered && self.is_startable(instance_id) {
-            self.set_goal(instance_id, InstanceGoal::Running, true);
-        }
-        Ok(())
+        instance_id
     }
 
     fn is_placing(

@@ -33,7 +33,10 @@ impl State {
         }
         // A crashing application is a problem of its developers, but the cluster runs the database servers.
         let is_down = |state| matches!(state, InstanceState::Failed | InstanceState::Lost);
-        if application.serves.is_some() && instances().any(|one| is_down(one.seen.state)) {
+        if application.serves.is_some()
+            && application.replication.is_none()
+            && instances().any(|one| is_down(one.seen.state))
+        {
             return Some(format!("is down: `pm why {typed}` explains why"));
         }
         let node = group.only_node().filter(|_| self.is_crowded(group))?;

@@ -332,6 +332,7 @@ mod tests {
             parameters: Hidden::default(),
             env: BTreeMap::new(),
             extensions: Vec::new(),
+            standby: false,
         }];
         let full = steps_of_deployment(&spec, true, ProtocolVersion::SECOND);
         assert!(full.starts_with(&[StepName::Services, StepName::Prepare]));

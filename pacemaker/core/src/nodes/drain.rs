@@ -101,6 +101,7 @@ impl LogCommand for RemoveNode {
         if change.state.protocol >= ProtocolVersion::THIRD && !self.loses_data {
             change.state.check_only_copies(id)?;
         }
+        change.remove_from_pairs(id);
         change.lose_files(id);
         for instance in change.instances_on(id) {
             change.remove_instance(instance);

@@ -85,7 +85,12 @@ impl State {
         }
         let worn: Vec<NodeId> = self.worn_nodes(version, spec).collect();
         let mut lines = on_draining;
-        if self.has_feasible_node(spec, &worn) {
+        if application.wanted_standby().is_some() {
+            lines.push(
+                "it will be stopped when both servers of the database are on other nodes"
+                    .to_owned(),
+            );
+        } else if self.has_feasible_node(spec, &worn) {
             lines.push("it will be stopped when its replacement on another node serves".to_owned());
         } else if let Some(files) = self.files_in_words(application, spec) {
             lines.push(files);

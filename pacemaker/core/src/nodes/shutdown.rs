@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::instances::Instance;
 use crate::records::outcome::{Outcome, Rejection};
+use crate::records::replication::StandbyPhase;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -57,11 +58,24 @@ impl State {
         })
     }
 
-    /// The number of instances that run on a node and could run on another. Instances with data there cannot.
+    /// The number of instances that run on a node and could run on another. Instances with data there cannot, unless
+    /// they have a standby.
     #[must_use]
     pub fn movable_instances_on(&self, id: NodeId) -> usize {
         let can_move = |instance: &&Instance| {
             let application = self.applications.get(&instance.application);
+            if let Some((server, record)) =
+                application.and_then(|one| Some((one, one.replication.as_deref()?)))
+            {
+                // A primary waits until it has handed over, and a standby until commits no longer wait for it.
+                return if server.data_node == Some(id) {
+                    record
+                        .successor()
+                        .is_some_and(|node| !self.is_draining(node))
+                } else {
+                    record.standby == Some(id) && record.phase != StandbyPhase::Joining
+                };
+            }
             application
                 .and_then(|application| application.versions.get(&instance.version))
                 .and_then(|version| version.instance_type(&instance.instance_type))

@@ -12,6 +12,7 @@ use common::id::{
 use common::instance::GoneInstance;
 use common::keep::KeptPath;
 use common::origin::Origin;
+use common::replication::fails_over;
 use common::revision::Revision;
 use common::secret::Secret;
 use common::settings::Settings;
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use crate::records::backups::Backups;
 use crate::records::cluster::Counters;
 use crate::records::crons::CronRecord;
+use crate::records::replication::Replication;
 use crate::records::repositories::Repository;
 use crate::records::services::{Rotation, ServiceReference};
 use crate::records::settings::Value;
@@ -114,6 +116,9 @@ pub struct Application {
     /// The data that upgrades of this managed server have replaced, newest last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub old_data: Vec<OldServerData>,
+    /// The standby of this managed server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replication: Option<Box<Replication>>,
     /// The managed servers of its services.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub servers: BTreeMap<ServiceName, ApplicationId>,
@@ -299,6 +304,7 @@ impl Application {
             serves: None,
             upgrade: None,
             old_data: Vec::new(),
+            replication: None,
             servers: BTreeMap::new(),
             backups: BTreeMap::new(),
             rotations: BTreeMap::new(),
@@ -378,6 +384,14 @@ impl Version {
     pub(crate) fn packages(&self) -> impl Iterator<Item = &PackageReference> {
         let all = std::iter::once(&self.source).chain(&self.package);
         all.filter(|package| !package.is_nothing())
+    }
+
+    /// True if it uses a database whose server can change at any time, so its processes must reach it by name.
+    pub(crate) fn has_failover(&self) -> bool {
+        self.credentials
+            .iter()
+            .flat_map(BTreeMap::values)
+            .any(|one| fails_over(one.reveal()))
     }
 
     /// The path of its package for its processes, if it has a sandbox.

@@ -71,6 +71,7 @@ impl LogCommand for MoveFiles {
         state.check_not_shared(application, &self.service)?;
         let (owner, service) = state.owner_of_files(application, &self.service)?;
         check_busy(owner)?;
+        owner.check_standby_gone()?;
         state.check_not_lost(application, &self.service)?;
         let refuse = |why: String| Err(reject(RejectionCode::Invalid, why));
         let mut orders = owner.backups.values();
@@ -111,6 +112,9 @@ impl LogCommand for MoveFiles {
                 owner.name, self.node
             );
             return Err(reject(RejectionCode::NotOffered, why));
+        }
+        if owner.wanted_standby().is_some() {
+            return change.begin_switchover(owner.id, self.node);
         }
         let (owner, service, by) = (owner.id, service.clone(), change.by.clone());
         if let Some(owner) = change.application(owner) {

@@ -10,6 +10,7 @@ use common::id::{ApplicationId, Generation, ServiceName, VersionNumber};
 use common::image::Ability;
 use common::job::{JobKind, StepName};
 use common::manifest::service::PROGRAM;
+use common::replication::fails_over;
 use common::secret::Hidden;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -67,6 +68,9 @@ impl LogCommand for RenewServices {
         }
         let words = match &self.rotate {
             Some(service) => format!("another password for `{service}`"),
+            None if change.state.lacks_failover(self.application, version) => {
+                "its database has a standby".to_owned()
+            }
             None => "its services are elsewhere".to_owned(),
         };
         let outcome = change.tell_anew(self.application, version.clone(), words)?;
@@ -159,11 +163,9 @@ impl State {
                 .get(&node)
                 .is_some_and(|one| has_ability(&one.node.description, Ability::Network))
         };
-        let uses_names = version
-            .spec
-            .instance_types
-            .iter()
-            .all(InstanceTypeSpec::wants_network)
+        let mut types = version.spec.instance_types.iter();
+        let uses_names = (version.has_failover() || types.all(InstanceTypeSpec::wants_network))
+            && !self.lacks_failover(application.id, version)
             && self
                 .instances_of(version)
                 .all(|instance| has_network(instance.node));
@@ -184,6 +186,15 @@ impl State {
             }
         }
         Some(all)
+    }
+
+    /// True if a database has got a standby since this version received its credentials.
+    fn lacks_failover(&self, id: ApplicationId, version: &Version) -> bool {
+        let mut all = version.credentials.iter().flatten();
+        all.any(|(name, told)| {
+            !fails_over(told.reveal())
+                && ServiceName::parse(name).is_ok_and(|name| self.wants_standby(id, &name))
+        })
     }
 
     /// Applications that may have an outdated address or password of a service: those that have changed since
@@ -216,6 +227,9 @@ impl State {
         let Some(credentials) = version.and_then(|version| version.credentials.as_ref()) else {
             return false;
         };
+        if version.is_some_and(|version| self.lacks_failover(id, version)) {
+            return true;
+        }
         let services = version
             .into_iter()
             .flat_map(|version| &version.spec.services);

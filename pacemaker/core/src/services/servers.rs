@@ -268,9 +268,21 @@ impl State {
         let mut failure = None;
         for instance in versions.flat_map(|version| self.instances_of(version)) {
             let brief = self.brief(instance.node);
-            if instance.seen.state == InstanceState::Running
-                && let Some((brief, port)) = brief.zip(instance.seen.port)
-            {
+            let is_up = match &server.replication {
+                None => {
+                    instance.seen.state == InstanceState::Running
+                        && (instance.assigned || Some(instance.node) == server.data_node)
+                }
+                // The leader watches such a server itself, so a silent agent means nothing.
+                Some(_) => {
+                    Some(instance.node) == server.data_node
+                        && matches!(
+                            instance.seen.state,
+                            InstanceState::Running | InstanceState::Lost
+                        )
+                }
+            };
+            if is_up && let Some((brief, port)) = brief.zip(instance.seen.port) {
                 let address = brief.address;
                 return ServerState::Running { address, port };
             }
@@ -426,6 +438,7 @@ fn spec(server: &Server, name: ApplicationName) -> Result<VersionSpec, NameError
             parameters: Hidden::default(),
             env: std::collections::BTreeMap::new(),
             extensions: Vec::new(),
+            standby: false,
         }],
     })
 }

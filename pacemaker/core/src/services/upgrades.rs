@@ -252,7 +252,7 @@ impl Transition<'_> {
 
 impl Application {
     /// The record in which clients find the outcome of a move or an upgrade of a server.
-    fn orders_of_directory(&mut self) -> Option<&mut Backups> {
+    pub(super) fn orders_of_directory(&mut self) -> Option<&mut Backups> {
         let directory = self.services.first()?.name.clone();
         Some(self.backups.entry(directory).or_default())
     }
@@ -308,8 +308,16 @@ impl State {
             );
             return Err(reject(RejectionCode::Invalid, why));
         }
+        if managed.wanted_standby().is_some() {
+            let why = format!(
+                "a standby cannot follow an upgrade: remove it with `pm service standby {} {service} --off`, and add it again afterwards",
+                owner.name
+            );
+            return Err(reject(RejectionCode::Invalid, why));
+        }
         self.check_not_lost(owner, service)?;
         check_busy(managed)?;
+        managed.check_standby_gone()?;
         let mut orders = managed.backups.values();
         if managed.upgrade.is_some() || orders.any(|one| one.wanted.is_some()) {
             let why = format!("`{service}` is being upgraded or moved: wait until it has finished");

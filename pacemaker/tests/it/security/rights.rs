@@ -8,7 +8,7 @@ use common::api::{
     account, applications, backups, buckets, certificates, changes, cluster, cluster_backups,
     crons, dns, domains, git, imports, instances, jobs, log_drains, nodes, notifications, offers,
     packages, people, recovery, registries, repositories, routes, runs, runtimes, services,
-    sessions, settings, ssh_keys, statistics, tokens, upgrades, why, workspaces,
+    sessions, settings, ssh_keys, standby, statistics, tokens, upgrades, why, workspaces,
 };
 use common::digest::Digest;
 use common::id::{NodeId, WorkspaceStub};
@@ -135,6 +135,8 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("get", services::EXPORT.path, User(Developer)),
     ("post", services::IMPORT.path, User(Developer)),
     ("post", services::MOVE.path, User(Operator)),
+    ("put", standby::SET.path, User(Developer)),
+    ("get", standby::ACTIVITY.path, User(Developer)),
     ("post", upgrades::UPGRADE.path, User(Operator)),
     ("delete", upgrades::DELETE_OLD_DATA.path, User(Operator)),
     ("post", services::ROTATE.path, User(Developer)),

@@ -11,17 +11,19 @@ use common::api::services::{
     BACK_UP, BackupPlan, DETACH, EndedOrder, MOVE, MoveRequest, OrderView, PLAN, PlanRequest,
     REMOVE, RESTORE, ROTATE, RestoreRequest, SIZES,
 };
+use common::api::standby::DatabaseActivity;
 use common::api::{NoQuery, NodeEntry, nodes};
 use common::credentials::usual_variables;
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::FILESYSTEM;
 use common::node::Role;
 use common::rights::UserRole;
+use futures_util::future::join_all;
 use http::StatusCode;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::{ApplicationPage, adding, export, watch};
+use super::{ApplicationPage, adding, export, standby, watch};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::labels::{Tone, bytes, counted, state, time};
@@ -42,6 +44,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route(&format!("{one}/rotate"), form(rotate))
         .route(&format!("{one}/detach"), form(detach))
         .route(&format!("{one}/move"), form(bring))
+        .route(&format!("{one}/standby"), form(standby::set))
         .route(&format!("{one}/delete"), form(delete))
 }
 
@@ -64,13 +67,21 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     let sizes: BTreeMap<_, _> = sizes
         .filter_map(|one| Some((one.name, one.bytes?)))
         .collect();
+    let activities = shown
+        .view
+        .services
+        .iter()
+        .map(|service| standby::activity(&visitor, &shown, service));
+    let activities = join_all(activities).await;
     let page = shown.page("/services").live(
         "services",
         html! {
             @if shown.view.services.is_empty() {
                 p .empty { "No services yet. Add one here or in the manifest." }
             }
-            @for service in &shown.view.services { (card(&shown, service, sizes.get(&service.name), &nodes)) }
+            @for (service, activity) in shown.view.services.iter().zip(&activities) {
+                (card(&shown, service, (sizes.get(&service.name), activity.as_ref()), &nodes))
+            }
         },
     );
     if !shown.may_change() {
@@ -83,7 +94,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
 fn card(
     shown: &ApplicationPage,
     service: &ServiceView,
-    size: Option<&u64>,
+    (size, activity): (Option<&u64>, Option<&DatabaseActivity>),
     nodes: &[NodeEntry],
 ) -> Markup {
     let path = |rest: &str| shown.path(&format!("/services/{}/{rest}", service.name));
@@ -117,6 +128,7 @@ fn card(
                     }
                 }
             }
+            (standby::section(shown, service, activity))
             (order(service))
             @for test in &service.tests { (test_restore(test)) }
             @if !service.backups.is_empty() {

@@ -40,6 +40,24 @@ impl State {
         let mut model = Model::of(self, sightings, &groups);
         for group in groups.iter_mut().filter(|group| group.count_on(node) > 0) {
             let (lost, all) = (group.count_on(node), group.places.len());
+            if let Some(record) = group.application.wanted_standby() {
+                let name = self.type_in_words(group);
+                let is_primary = group.application.data_node == Some(node);
+                if is_primary && record.successor().is_none() {
+                    loss.stops.push(format!(
+                        "{name} would stop, because its standby is not in sync."
+                    ));
+                } else if !has_leader {
+                    loss.stops.push(format!(
+                        "{name} would stop, because no leader could confirm its primary."
+                    ));
+                } else {
+                    loss.suffers.push(format!(
+                        "{name} would pause for some seconds, and continue on its other server."
+                    ));
+                }
+                continue;
+            }
             let is_replaced = has_leader && model.replace(group, node);
             let name = self.type_in_words(group);
             match (is_replaced, lost == all) {

@@ -33,6 +33,7 @@ pub(super) fn with_files() -> VersionSpec {
             parameters: Hidden::default(),
             env: BTreeMap::new(),
             extensions: Vec::new(),
+            standby: false,
         }],
         ..version_spec("hello", types.to_vec())
     }

@@ -44,6 +44,7 @@ pub(super) fn shop(seed: u64, plugin: &str) -> (World, VersionSpec) {
             parameters: Hidden::default(),
             env: BTreeMap::new(),
             extensions: Vec::new(),
+            standby: false,
         }],
         ..hello(1)
     };

@@ -31,6 +31,7 @@ fn with_database(size: &str) -> VersionSpec {
             parameters: Hidden::new([("size".to_owned(), size.into())].into()),
             env: BTreeMap::new(),
             extensions: Vec::new(),
+            standby: false,
         }],
         ..hello(1)
     }

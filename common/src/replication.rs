@@ -1,0 +1,167 @@
+//! The messages between the leader and the supervisors of a PostgreSQL with a standby.
+//!
+//! ```text
+//! leader ──Instruct──► primary ──Renew──► standby ◄──Instruct── leader
+//!                         ▲──────Describe────┘
+//! ```
+//! They go to each server's own port, so none of them needs an agent. `docs/standby.md` explains the rules.
+
+use std::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::NodeId;
+use crate::manifest::service::PARAMETERS;
+use crate::time::Span;
+
+/// The key that is `true` in the credentials of a database whose server can change at any time.
+pub const CREDENTIAL: &str = "standby";
+
+/// The variable that is set for all servers of a database that has several. None of them creates an empty database.
+pub const PLACE: &str = "SERVER_PLACE";
+/// Its value on the other nodes than the primary's.
+pub const SECOND_PLACE: &str = "standby";
+
+/// The prefix of the pseudo-version with which a node names the ICU library of its PostgreSQL.
+pub const ICU_PREFIX: &str = "icu-";
+
+/// True for the credentials of a database whose server can change at any time.
+#[must_use]
+pub fn fails_over(credentials: &serde_json::Value) -> bool {
+    credentials[CREDENTIAL] == true && credentials["provider"] != PARAMETERS
+}
+
+/// The role of one server, as the leader has recorded it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerRole {
+    /// Grows with each decision. A server ignores roles older than its own.
+    pub epoch: u64,
+    /// The server's own node.
+    pub node: NodeId,
+    /// The length of a lease.
+    pub lease: Span,
+    /// What the server does.
+    pub duty: ServerDuty,
+}
+
+/// What a server does in its role.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ServerDuty {
+    /// It serves without a lease, because no standby is wanted.
+    #[default]
+    Single,
+    /// It serves while the leader confirms that it may, and watches the standby that is catching up, if there is one.
+    Alone(Option<Partner>),
+    /// It serves while this standby renews its lease. Commits wait for the standby.
+    Paired(Partner),
+    /// It streams from this primary.
+    Standby(Partner),
+    /// It deletes its data, which this primary has replaced.
+    Retired(Partner),
+}
+
+impl ServerDuty {
+    /// True if the server accepts writes.
+    #[must_use]
+    pub const fn is_primary(self) -> bool {
+        matches!(self, Self::Single | Self::Alone(_) | Self::Paired(_))
+    }
+}
+
+/// The other server of a database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Partner {
+    /// Its node.
+    pub node: NodeId,
+    /// Its address.
+    pub address: SocketAddr,
+}
+
+/// A request to a supervisor.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SupervisorRequest {
+    /// The leader assigns a role, or confirms it. The response is a [`ServerStatus`].
+    Instruct {
+        /// The role; none if the leader only asks for the status.
+        role: Option<ServerRole>,
+        /// True if the previous primary has stopped, so its lease need not expire first.
+        predecessor_has_stopped: bool,
+    },
+    /// A primary asks its standby not to take over for the length of a lease. The response is a `bool`.
+    Renew {
+        /// The primary's node.
+        primary: NodeId,
+        /// The length of the lease.
+        lease: Span,
+    },
+    /// A standby asks about the primary's data. The response is an optional [`Lineage`].
+    Describe,
+}
+
+/// The condition of a server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerStatus {
+    /// The epoch of its role.
+    pub epoch: u64,
+    /// True if its role is that of a primary.
+    pub is_primary: bool,
+    /// How far it has got in that role.
+    pub stage: ServerStage,
+    /// The major version of its data, if it has any.
+    pub major: Option<u32>,
+    /// True while a lease that it has granted to a primary is running.
+    pub has_granted_lease: bool,
+    /// Why it cannot do its work, such as a full disk.
+    pub trouble: Option<String>,
+}
+
+/// How far a server has got in its role.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ServerStage {
+    /// PostgreSQL is starting, changing its role, or not responding.
+    #[default]
+    Starting,
+    /// A primary accepts writes.
+    Serving,
+    /// A primary is alone, and its standby has caught up.
+    Joinable,
+    /// A primary is paired, and its standby has every acknowledged write.
+    InSync,
+    /// A primary is paired, but its lease has expired.
+    Fenced,
+    /// A primary serves without a lease, because an administrator has forced it to.
+    Forced,
+    /// A standby is not streaming.
+    Waiting,
+    /// A standby is copying the primary's data, or applying its own log.
+    Copying,
+    /// A standby is streaming.
+    Streaming,
+    /// A retired server has deleted its data.
+    Deleted,
+}
+
+impl ServerStage {
+    /// True for the stages of a primary whose PostgreSQL responds.
+    #[must_use]
+    pub const fn is_up(self) -> bool {
+        matches!(
+            self,
+            Self::Serving | Self::Joinable | Self::InSync | Self::Fenced | Self::Forced
+        )
+    }
+}
+
+/// The origin and the size of a primary's data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lineage {
+    /// The system identifier, which all copies of a database share.
+    pub system: String,
+    /// The history file of its timeline: for each earlier timeline, the position at which it was left.
+    pub history: String,
+    /// The size of all its databases in bytes.
+    pub bytes: u64,
+}

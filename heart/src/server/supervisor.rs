@@ -1,0 +1,86 @@
+//! The process that starts a managed PostgreSQL, stands between it and its clients, and gives it a role.
+//!
+//! ```text
+//! clients, the standby ──► gate, on the allocated port ──► PostgreSQL, on a loopback address
+//! leader, other server ──► gate ──► control ──► role ──► `primary` or `standby`, which open and close the gate
+//! ```
+//! Every server has a supervisor from its first start, so a standby can be added without stopping it. To read on:
+//! `member`, `gate`, `control`, `primary`, `standby`.
+//!
+//! **Invariant:** once a standby is promoted, no client gets another response from the old primary. The gate checks the
+//! lease after it has read a response and before it passes it on, so this also holds for a machine that was frozen. A
+//! paired primary gets its lease only from its standby, counted from before it asked. The standby counts from the time
+//! that it was asked, and is not promoted before that lease has expired.
+
+mod collation;
+mod control;
+mod copy;
+mod disk;
+pub(super) mod force;
+mod former;
+mod gate;
+mod member;
+mod primary;
+mod process;
+mod standby;
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+
+use common::replication::{PLACE, SECOND_PLACE, ServerDuty};
+use tokio::signal::unix::{SignalKind, signal};
+
+use self::member::Member;
+use self::process::Postgres;
+use super::ServerSettings;
+use super::postgres::{create_data, remove_partial_copies};
+
+/// Runs the server until it is told to stop, or a primary's PostgreSQL ends.
+pub(super) fn run(settings: ServerSettings) -> io::Result<()> {
+    remove_partial_copies(&settings.data)?;
+    let place = std::env::var(PLACE).ok();
+    let joins = place.as_deref() == Some(SECOND_PLACE);
+    let member = Arc::new(Member::load(settings, joins)?);
+    if place.is_none() && member.duty() == Some(ServerDuty::Single) {
+        create_data(&member.settings)?;
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let outcome = runtime.block_on(supervise(&member));
+    // A thread may be waiting for a disk that hangs.
+    runtime.shutdown_background();
+    outcome
+}
+
+async fn supervise(member: &Arc<Member>) -> io::Result<()> {
+    let mut stop = signal(SignalKind::interrupt())?;
+    let mut postgres = Postgres::default();
+    let mut roles = member.role.subscribe();
+    let mut gate = std::pin::pin!(gate::serve(member));
+    tokio::spawn(disk::watch(Arc::clone(member)));
+    loop {
+        roles.mark_unchanged();
+        // A new role comes first, so that the work of the old one does not continue for even one step.
+        tokio::select! {
+            biased;
+            _ = stop.recv() => break,
+            _ = roles.changed() => {}
+            Err(error) = &mut gate => return Err(error),
+            Err(error) = carry_out(member, &mut postgres) => return Err(error),
+        }
+    }
+    // Connections stay open meanwhile, so the standby gets the end of the log.
+    postgres.stop(None).await;
+    Ok(())
+}
+
+async fn carry_out(member: &Arc<Member>, postgres: &mut Postgres) -> io::Result<Infallible> {
+    match member.duty() {
+        None => std::future::pending().await,
+        Some(ServerDuty::Standby(primary)) => Ok(standby::follow(member, postgres, primary).await),
+        Some(ServerDuty::Retired(primary)) => Ok(standby::retire(member, postgres, primary).await),
+        Some(duty) => primary::serve(member, postgres, duty).await,
+    }
+}

@@ -1,0 +1,166 @@
+//! The work of a server that is not the primary: follows the primary, or deletes its own data.
+
+use std::convert::Infallible;
+use std::time::Duration;
+use std::{fs, io};
+
+use common::replication::{Lineage, Partner, ServerStage, SupervisorRequest};
+use pacemaker_client::supervisor::ask;
+use tokio::time::Instant;
+
+use super::member::{Member, log, pause, standby_signal};
+use super::primary::in_time;
+use super::process::{Mode, Postgres};
+use super::{copy, former};
+
+/// The time between two looks at PostgreSQL, and between two requests to a primary that is not ready.
+const LOOK_PAUSE: Duration = Duration::from_millis(200);
+/// The pause after a failure, which is likely to happen again.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// The time without progress after which a standby copies the data again, although its primary is running. Usually,
+/// the primary has deleted log that the standby needs.
+const STUCK_AFTER: Duration = Duration::from_secs(15);
+/// The same while PostgreSQL accepts no connections. It may be flushing all its files.
+const START_STUCK_AFTER: Duration = Duration::from_secs(300);
+/// The time limit for a primary's description, which includes measuring its files.
+const DESCRIPTION_LIMIT: Duration = Duration::from_secs(5);
+
+/// A query for the position up to which the log is applied, and whether more is arriving.
+const PROGRESS: &str = "SELECT pg_last_wal_replay_lsn()::text, EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')";
+
+/// Streams from the primary, and first copies its data if necessary.
+pub(super) async fn follow(
+    member: &Member,
+    postgres: &mut Postgres,
+    primary: Partner,
+) -> Infallible {
+    step_down(member, postgres).await;
+    let mut can_stream = true;
+    loop {
+        let attempt = async {
+            if !can_stream || !standby_signal(&member.live()).exists() {
+                let lineage = wait_for_primary(member, primary).await;
+                if !former::rejoin(member, &lineage).await? {
+                    copy::replace_data(member, primary, &lineage).await?;
+                }
+                can_stream = true;
+            }
+            postgres.start(member, Mode::Standby(primary)).await?;
+            let mut has_streamed = false;
+            tokio::select! {
+                error = postgres.ended() => {
+                    can_stream = has_streamed;
+                    return Err(error);
+                }
+                () = until_stuck(member, primary, &mut has_streamed) => can_stream = false,
+            }
+            log("could not catch up with the primary");
+            step_down(member, postgres).await;
+            Ok(())
+        };
+        if let Err(error) = attempt.await {
+            member.fail(format!("could not follow the primary: {error}"));
+            pause(RETRY_PAUSE).await;
+        }
+    }
+}
+
+/// Deletes the data, once the primary has responded.
+pub(super) async fn retire(
+    member: &Member,
+    postgres: &mut Postgres,
+    primary: Partner,
+) -> Infallible {
+    step_down(member, postgres).await;
+    let lineage = wait_for_primary(member, primary).await;
+    let delete = async || {
+        former::rejoin(member, &lineage).await?;
+        copy::delete_data(member).await
+    };
+    while let Err(error) = delete().await {
+        member.fail(format!("could not delete its copy of the data: {error}"));
+        pause(RETRY_PAUSE).await;
+    }
+    log("deleted this copy of the data, because it is no longer needed");
+    member.set_stage(ServerStage::Deleted);
+    std::future::pending().await
+}
+
+/// Stops PostgreSQL. A primary that stops cleanly hands its whole log to the standby, and needs no copy afterwards.
+/// That is only possible until the standby takes over, which is one lease from now at the latest.
+async fn step_down(member: &Member, postgres: &mut Postgres) {
+    postgres.stop(Some(member.role().lease.duration())).await;
+    member.set_stage(ServerStage::Waiting);
+}
+
+async fn describe(member: &Member, primary: Partner) -> Option<Lineage> {
+    let request = &SupervisorRequest::Describe;
+    ask(
+        primary.address,
+        &member.settings.password,
+        request,
+        DESCRIPTION_LIMIT,
+    )
+    .await
+    .ok()?
+}
+
+async fn wait_for_primary(member: &Member, primary: Partner) -> Lineage {
+    loop {
+        if let Some(lineage) = describe(member, primary).await {
+            return lineage;
+        }
+        pause(LOOK_PAUSE).await;
+    }
+}
+
+/// Reports the progress of streaming. Returns if there is none although the primary is running.
+async fn until_stuck(member: &Member, primary: Partner, has_streamed: &mut bool) {
+    let (mut position, mut written, mut since) = (None, None, Instant::now());
+    loop {
+        pause(LOOK_PAUSE).await;
+        // PostgreSQL refuses connections until it has applied its own log.
+        let Ok(client) = in_time(member.connect()).await else {
+            member.set_stage(ServerStage::Copying);
+            let control = fs::metadata(member.live().join("global/pg_control"))
+                .and_then(|file| file.modified())
+                .ok();
+            if std::mem::replace(&mut written, control) != control {
+                since = Instant::now();
+            } else if since.elapsed() > START_STUCK_AFTER
+                && describe(member, primary).await.is_some()
+            {
+                return;
+            }
+            continue;
+        };
+        while let Ok(row) = in_time(client.query_one(PROGRESS, &[])).await {
+            let (applied, is_streaming): (Option<String>, bool) = (row.get(0), row.get(1));
+            let has_advanced = std::mem::replace(&mut position, applied) != position;
+            // A request for deleted log also counts as streaming, for the moment until it is refused.
+            let was_streaming = member.condition.borrow().stage == ServerStage::Streaming;
+            member.set_stage(if is_streaming {
+                ServerStage::Streaming
+            } else {
+                ServerStage::Waiting
+            });
+            *has_streamed |= is_streaming;
+            if has_advanced
+                || (is_streaming && was_streaming)
+                || describe(member, primary).await.is_none()
+            {
+                since = Instant::now();
+            } else if since.elapsed() > STUCK_AFTER {
+                return;
+            }
+            pause(LOOK_PAUSE).await;
+        }
+    }
+}
+
+/// Runs work that may block for long on another thread.
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await?
+}

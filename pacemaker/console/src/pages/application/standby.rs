@@ -1,0 +1,87 @@
+//! The standby of a database, and its sessions: a part of each service's card.
+
+use common::api::NoQuery;
+use common::api::applications::ServiceView;
+use common::api::standby::{ACTIVITY, DatabaseActivity, SET, StandbyRequest};
+use common::id::{ApplicationId, ServiceName};
+use common::manifest::service::POSTGRES;
+use maud::{Markup, html};
+
+use super::ApplicationPage;
+use crate::api_calls::{PageResult, Visitor};
+use crate::labels::{Tone, bytes, state};
+use crate::page::{FormResponse, ask, go, sentence};
+
+fn is_postgres(service: &ServiceView) -> bool {
+    service
+        .kind
+        .as_ref()
+        .is_some_and(|kind| kind.as_str() == POSTGRES)
+}
+
+/// The activity of a database, if the visitor may see it and the server responds quickly.
+pub(super) async fn activity(
+    visitor: &Visitor,
+    shown: &ApplicationPage,
+    service: &ServiceView,
+) -> Option<DatabaseActivity> {
+    if !is_postgres(service) || !shown.may_change() {
+        return None;
+    }
+    visitor
+        .soon(visitor.get(
+            &ACTIVITY,
+            (shown.view.id, service.name.clone()),
+            &NoQuery {},
+        ))
+        .await
+}
+
+pub(super) fn section(
+    shown: &ApplicationPage,
+    service: &ServiceView,
+    activity: Option<&DatabaseActivity>,
+) -> Markup {
+    let path = shown.path(&format!("/services/{}/standby", service.name));
+    let may_change = shown.may_change() && service.server.is_some() && is_postgres(service);
+    html! {
+        @if let Some(standby) = &service.standby {
+            p {
+                @if standby.is_in_sync { (state(Tone::Good, "Standby")) } @else { (state(Tone::Busy, "Standby")) }
+                " " (sentence(&standby.summary))
+            }
+            @if let Some(why) = &standby.trouble { p .trouble { (sentence(why)) } }
+        }
+        @if let Some(cost) = service.cost_of_loss(&shown.view.name) { p .hint { (sentence(&cost)) } }
+        @if may_change {
+            form method="post" action=(path) {
+                input type="hidden" name="wanted" value=(service.standby.is_none());
+                @if service.standby.is_some() {
+                    (ask(&format!("Remove the standby of {}? The database will no longer survive the loss of its machine.", service.name)))
+                    button .quiet { "Remove standby" }
+                } @else {
+                    button .quiet { "Add standby" }
+                }
+            }
+        }
+        @if let Some(activity) = activity {
+            p .hint {
+                (activity.connections) " of " (activity.connections_max) " connections"
+                @if let Some(lag) = activity.lag_bytes { "; the standby has " (bytes(lag)) " left to apply" }
+            }
+            @for session in &activity.slow {
+                p { (sentence(&session.in_words())) " " code { (session.query) } }
+            }
+        }
+    }
+}
+
+pub(super) async fn set(
+    visitor: Visitor,
+    names: (ApplicationId, ServiceName),
+    request: StandbyRequest,
+) -> PageResult<FormResponse> {
+    let id = names.0;
+    visitor.change(&SET, names, &request).await?;
+    go(format!("/apps/{id}/services"))
+}

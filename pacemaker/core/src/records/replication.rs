@@ -1,0 +1,50 @@
+//! The standby of a managed PostgreSQL.
+
+use std::collections::BTreeSet;
+
+use common::id::NodeId;
+use serde::{Deserialize, Serialize};
+
+/// The servers of a database besides its primary, which is on the `data_node` of the server's application.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replication {
+    /// False once the standby is turned off. The record stays until the servers have followed.
+    pub is_wanted: bool,
+    /// Grows with each change of the roles.
+    pub epoch: u64,
+    /// The node of the standby.
+    pub standby: Option<NodeId>,
+    /// How far the standby has got.
+    pub phase: StandbyPhase,
+    /// Nodes of former standbys. They keep their data until it is no longer needed.
+    pub retired: BTreeSet<NodeId>,
+    /// The node that a user is moving the primary to.
+    pub destination: Option<NodeId>,
+    /// The problem that the leader has last seen, in words.
+    pub trouble: Option<String>,
+}
+
+/// How far a standby has got.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StandbyPhase {
+    /// It is catching up, and the primary serves alone.
+    #[default]
+    Joining,
+    /// The primary is told to wait for it, but has not confirmed that yet.
+    Pairing,
+    /// It has every acknowledged write, and may be promoted.
+    InSync,
+}
+
+impl Replication {
+    /// The standby, if it may be promoted.
+    #[must_use]
+    pub fn successor(&self) -> Option<NodeId> {
+        self.standby.filter(|_| self.phase == StandbyPhase::InSync)
+    }
+
+    /// The nodes that run a server besides the primary.
+    pub fn members(&self) -> impl Iterator<Item = NodeId> {
+        self.standby.into_iter().chain(self.retired.iter().copied())
+    }
+}

@@ -1,0 +1,169 @@
+//! Explains the servers of a database: in `pm why`, `pm service show`, the cluster's status and the audit log.
+
+use common::api::standby::StandbyView;
+use common::id::NodeId;
+use common::replication::ServerStage;
+
+use super::decision::Pair;
+use super::{ReplicationStep, StepReplication};
+use crate::log_command::AuditNote;
+use crate::records::applications::Application;
+use crate::records::replication::StandbyPhase;
+use crate::state::State;
+
+impl Pair<'_> {
+    /// The most important problem. The text stays the same while it lasts, because each change is a log entry.
+    pub(super) fn trouble(&self) -> Option<String> {
+        if let Some((node, _)) = self.later_server() {
+            return Some(format!(
+                "the server on {} has a later role than the cluster remembers, and its primary does not respond",
+                self.state.node_in_words(node)
+            ));
+        }
+        if let Some(why) = self.trouble_of("primary", self.primary) {
+            return Some(why);
+        }
+        if let Some(standby) = self.record.standby {
+            return self.trouble_of("standby", standby);
+        }
+        if !self.record.is_wanted {
+            let mut retired = self.record.retired.iter().filter(|node| {
+                self.seen
+                    .status(**node)
+                    .is_none_or(|one| one.trouble.is_some())
+            });
+            return retired.find_map(|node| self.trouble_of("standby", *node));
+        }
+        let major = self.seen.status(self.primary)?.major?;
+        self.candidate(major).is_none()
+            .then(|| format!("no other machine has PostgreSQL {major} with the same version of ICU: add one, or install it and restart the agent"))
+    }
+
+    fn trouble_of(&self, role: &str, node: NodeId) -> Option<String> {
+        if self.seen.unwell_for(node) < self.state.settings().node_ttl {
+            return None;
+        }
+        let server = format!("the {role} on {}", self.state.node_in_words(node));
+        let Some(status) = self.seen.status(node) else {
+            let is_old = node == self.primary
+                && self.record.standby.is_none()
+                && !self.state.is_silent(node);
+            let advice = if is_old {
+                "; if an earlier release of `pm` started it, reboot its machine once"
+            } else {
+                ""
+            };
+            return Some(format!("{server} does not respond to the leader{advice}"));
+        };
+        match (&status.trouble, status.stage) {
+            (Some(why), _) => Some(format!("{server} has a problem: {why}")),
+
+            (None, ServerStage::Waiting) => {
+                Some(format!("{server} cannot stream from the primary"))
+            }
+            (None, _) => Some(format!("{server} is still starting")),
+        }
+    }
+}
+
+impl State {
+    /// The standby of a managed server, if one is wanted or is being removed.
+    pub(crate) fn standby_view(&self, server: &Application) -> Option<StandbyView> {
+        let (record, primary) = server.replication.as_deref().zip(server.data_node)?;
+        let standby = match (
+            record.standby.map(|node| self.node_in_words(node)),
+            record.phase,
+        ) {
+            _ if !record.is_wanted => "its standby is being removed".to_owned(),
+            (None, _) => "has no standby yet".to_owned(),
+            (Some(node), StandbyPhase::InSync) => format!("its standby on {node} is in sync"),
+            (Some(node), StandbyPhase::Joining | StandbyPhase::Pairing) => {
+                format!("its standby on {node} is not in sync, so it cannot take over")
+            }
+        };
+        Some(StandbyView {
+            primary,
+            node: record.standby,
+            is_in_sync: record.successor().is_some(),
+            summary: format!(
+                "the primary is on {}, and {standby}",
+                self.node_in_words(primary)
+            ),
+            trouble: record.trouble.clone(),
+        })
+    }
+
+    /// The lines of `pm why` about the standbys of an application's databases, or of a server.
+    pub(crate) fn standbys_in_words(&self, application: &Application) -> Vec<String> {
+        let owned = application
+            .servers
+            .values()
+            .filter_map(|id| self.applications.get(id));
+        let lines = owned.chain([application]).filter_map(|server| {
+            let StandbyView {
+                summary, trouble, ..
+            } = self.standby_view(server)?;
+            let trouble = trouble.map(|why| format!("; {why}")).unwrap_or_default();
+            Some(format!(
+                "`{}`: {summary}{trouble}",
+                server.serves.as_ref()?.service
+            ))
+        });
+        lines.collect()
+    }
+
+    /// One sentence for each database that would not survive the loss of its primary, although it should.
+    #[must_use]
+    pub fn problems_of_standbys(&self) -> Vec<String> {
+        let problems = self.applications.values().filter_map(|server| {
+            let view = self
+                .standby_view(server)
+                .filter(|view| !view.is_in_sync || view.trouble.is_some())?;
+            let served = server.wanted_standby().and(server.serves.as_ref())?;
+            let why = view.trouble.unwrap_or(view.summary);
+            Some(format!(
+                "The database `{}` of `{}` is at risk: {why}.",
+                served.service,
+                self.typed(served.application)
+            ))
+        });
+        problems.collect()
+    }
+
+    /// The entry of the audit log for a step that is about to be taken, if it is worth one.
+    pub(super) fn step_in_words(&self, command: &StepReplication) -> Option<AuditNote> {
+        let server = self.applications.get(&command.server)?;
+        let (served, record) = server.serves.as_ref().zip(server.replication.as_deref())?;
+        let (service, primary) = (&served.service, self.node_in_words(server.data_node?));
+        let standby = || record.standby.map(|node| self.node_in_words(node));
+        let text = match &command.step {
+            ReplicationStep::Place(node) => format!(
+                "started a standby of `{service}` on {}",
+                self.node_in_words(*node)
+            ),
+            ReplicationStep::Confirm => {
+                format!("found the standby of `{service}` on {} in sync", standby()?)
+            }
+            ReplicationStep::Unpair => format!(
+                "let `{service}` continue without its standby on {}",
+                standby()?
+            ),
+            ReplicationStep::Promote(why) => {
+                format!(
+                    "promoted the standby of `{service}` on {} in place of {primary}: {why}",
+                    standby()?
+                )
+            }
+            ReplicationStep::Adopt(node, _) => format!(
+                "found the primary of `{service}` on {}",
+                self.node_in_words(*node)
+            ),
+            ReplicationStep::Pair
+            | ReplicationStep::Forget(_)
+            | ReplicationStep::EndMove(_)
+            | ReplicationStep::Report(_)
+            | ReplicationStep::Finish => return None,
+        };
+        Some(AuditNote::application(served.application, text))
+    }
+}

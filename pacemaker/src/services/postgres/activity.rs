@@ -1,0 +1,60 @@
+//! PostgreSQL: reads the connections, slow queries, locks and replication lag of a database.
+
+use std::io;
+
+use common::api::standby::{DatabaseActivity, SlowSession};
+use common::time::Span;
+
+use super::{ServiceRequest, connect, said};
+use crate::services::account::Account;
+
+/// A query for the connections to a database, their limit, and the bytes that a managed standby has not applied yet.
+const TOTALS: &str = "SELECT (SELECT count(*) FROM pg_stat_activity WHERE datname = $1 AND usename IS NOT NULL), \
+    current_setting('max_connections')::bigint, \
+    (SELECT min(pg_current_wal_flush_lsn() - replay_lsn)::bigint FROM pg_stat_replication WHERE application_name LIKE 'standby\\_%')";
+
+/// A query for the fields of the ten oldest [`SlowSession`]s. On a shared server, it leaves out other databases.
+const SLOW: &str = "WITH sessions AS ( \
+    SELECT pid, state <> 'active' AS is_idle, pg_blocking_pids(pid) AS blockers, left(query, 200) AS query, \
+        (extract(epoch FROM now() - state_change) * 1000)::bigint AS milliseconds \
+    FROM pg_stat_activity WHERE datname = $1 AND backend_type = 'client backend' AND state <> 'idle') \
+    SELECT pid, milliseconds, is_idle, blockers, query FROM sessions \
+    WHERE milliseconds >= 1000 OR pid IN (SELECT unnest(blockers) FROM sessions WHERE milliseconds >= 1000) \
+    ORDER BY milliseconds DESC LIMIT 10";
+
+pub(super) async fn read(order: &ServiceRequest) -> io::Result<DatabaseActivity> {
+    let account = Account::of(order)?;
+    let client = connect(order).await?;
+    let totals = client
+        .query_one(TOTALS, &[&account.name])
+        .await
+        .map_err(|error| said(&error))?;
+    let slow = client
+        .query(SLOW, &[&account.name])
+        .await
+        .map_err(|error| said(&error))?;
+    let number = |value: i64| u64::try_from(value).unwrap_or(0);
+    let slow = slow.iter().map(|row| SlowSession {
+        process: row.get(0),
+        duration: Span(row.get::<_, Option<i64>>(1).map_or(0, number)),
+        is_idle: row.get(2),
+        blocked_by: row.get(3),
+        query: row
+            .try_get::<_, &str>(4)
+            .unwrap_or_default()
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" "),
+    });
+    Ok(DatabaseActivity {
+        connections: number(totals.get(0)),
+        connections_max: account
+            .connections
+            .map_or_else(|| number(totals.get(1)), u64::from),
+        slow: slow.collect(),
+        lag_bytes: totals
+            .get::<_, Option<i64>>(2)
+            .filter(|_| order.is_own)
+            .map(number),
+    })
+}
