@@ -28,6 +28,7 @@ mod shared_directories;
 mod sleep;
 mod smoke;
 mod spread;
+mod standby;
 mod starvation;
 mod stragglers;
 

@@ -7,6 +7,7 @@ mod dying;
 mod extensions;
 pub(crate) mod gate;
 mod heroku;
+mod inside;
 mod managed;
 mod mysql;
 mod programs;

@@ -35,6 +35,7 @@ mod settings;
 mod shared_directories;
 mod shutdowns;
 mod spread;
+mod standby;
 mod switchovers;
 mod upgrades;
 mod workers;

@@ -1,0 +1,298 @@
+//! A PostgreSQL with a standby under constant writes, while machines fail.
+
+mod history;
+mod shop;
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use integration::{eventually, lasts};
+
+use self::shop::{Fault, Shop, now};
+
+/// The faults of one machine.
+const FAULTS: [Fault; 5] = [
+    Fault::PowerCut,
+    Fault::CutOff,
+    Fault::Frozen,
+    Fault::FullDisk,
+    Fault::WrongClock,
+];
+/// A time after which every lease has expired.
+const LEASES_END: Duration = Duration::from_secs(5);
+
+fn number_in(variable: &str) -> Result<Option<u64>> {
+    Ok(std::env::var(variable)
+        .ok()
+        .map(|text| text.parse())
+        .transpose()?)
+}
+
+/// Waits for a line in the log of the database's servers.
+async fn logged(shop: &Shop, part: &str) -> Result<String> {
+    eventually(&format!("a server logs `{part}`"), || async {
+        let log = shop
+            .pm(&["logs", "db.shop", "--lines", "2000"])
+            .await
+            .ok()?;
+        log.lines()
+            .rfind(|line| line.contains(part))
+            .map(str::to_owned)
+    })
+    .await
+}
+
+/// Adds a standby to a running database. Returns the primary's own URL.
+async fn add_standby(shop: &Shop) -> Result<String> {
+    let url = shop
+        .pm(&["run", "shop", "--", "printenv", "DATABASE_URL"])
+        .await?;
+    let started = shop.sql("SELECT pg_postmaster_start_time()").await?;
+    let before = shop.pm(&["service", "show", "shop"]).await?;
+
+    shop.pm(&["service", "standby", "shop"]).await?;
+    eventually("the application reaches its database by name", || async {
+        let view = shop.cluster.application("shop").await.ok()?;
+        (view.current?.0 == 2 && view.job.is_none()).then_some(())
+    })
+    .await?;
+
+    let after = shop.pm(&["service", "show", "shop"]).await?;
+    assert!(before.contains("If its machine is lost"), "{before}");
+    assert!(
+        after.contains("is in sync") && after.contains("left to apply"),
+        "{after}"
+    );
+    assert_eq!(
+        shop.sql("SELECT pg_postmaster_start_time()").await?,
+        started
+    );
+    Ok(url.trim().to_owned())
+}
+
+/// Cuts the primary off, and commits three times there without waiting for the standby.
+async fn split(shop: &mut Shop, url: &str) -> Result<()> {
+    let (primary, standby) = shop.pair().await?;
+
+    shop.suffer(primary, Fault::CutOff).await?;
+    let mut psql = vec![url, "-c", "SET synchronous_commit = local"];
+    psql.extend([
+        "-c",
+        "CREATE TABLE a ()",
+        "-c",
+        "CREATE TABLE b ()",
+        "-c",
+        "CREATE TABLE c ()",
+    ]);
+    shop.cluster.on(primary, "psql", &psql).await?.success()?;
+    shop.counts().await?;
+    shop.repair()?;
+
+    assert_eq!(shop.pair().await?, (standby, primary));
+    let dropped = logged(shop, "unacknowledged commits").await?;
+    // One commit of the application may have been waiting too.
+    assert!(
+        dropped.contains("dropping 3") || dropped.contains("dropping 4"),
+        "{dropped}"
+    );
+    Ok(())
+}
+
+/// Moves the primary to its standby, and drains that machine.
+async fn move_and_drain(shop: &Shop) -> Result<()> {
+    let (primary, standby) = shop.pair().await?;
+    let node = shop.cluster.node(standby)?.to_string();
+
+    let began = now();
+    shop.pm(&["service", "move", "shop", "--to", &node]).await?;
+    assert_eq!(shop.pair().await?, (standby, primary));
+    println!("move: {} ms", shop.history()?.longest_outage(began));
+    let began = now();
+    shop.pm(&["node", "drain", &node]).await?;
+
+    assert_eq!(
+        shop.pair_where(|pair| pair.0 != standby && pair.1 != standby)
+            .await?
+            .0,
+        primary
+    );
+    println!("drain: {} ms", shop.history()?.longest_outage(began));
+    shop.cluster.runs_exactly("db.shop", 2, &[standby]).await?;
+    shop.pm(&["node", "undrain", &node]).await.map(drop)
+}
+
+/// Stops all agents, and then freezes the standby's machine.
+async fn lose_pacemakers_and_standby(shop: &mut Shop) -> Result<()> {
+    let (primary, standby) = shop.pair().await?;
+    for machine in 1..=3 {
+        shop.cluster.end_agent(machine).await?;
+    }
+    lasts(LEASES_END).await;
+    shop.counts().await?;
+
+    shop.suffer(standby, Fault::Frozen).await?;
+    lasts(LEASES_END).await;
+    let stopped = now();
+    let why = shop.cluster.pm(&["why", "shop"]).await?.failure()?.stderr;
+    assert!(why.contains("pm service force-primary"), "{why}");
+    assert_eq!(shop.history()?.writes_since(stopped), 0);
+    let force = ["service", "force-primary", "db.shop", "--yes"];
+    shop.cluster.on(standby, "pm", &force).await?.failure()?;
+    shop.cluster.on(primary, "pm", &force).await?.success()?;
+    shop.counts().await?;
+
+    shop.repair()?;
+    for machine in 1..=3 {
+        shop.cluster.start_agent(machine)?;
+    }
+    shop.cluster.all_take_part().await?;
+    logged(shop, "stopped serving").await?;
+    assert_eq!(shop.pair().await?, (primary, standby));
+    Ok(())
+}
+
+#[tokio::test]
+async fn standby_is_added_takes_over_and_is_removed_without_losing_a_write() -> Result<()> {
+    let Some(mut shop) = Shop::start(false).await? else {
+        return Ok(());
+    };
+
+    let url = add_standby(&shop).await?;
+    split(&mut shop, &url).await?;
+    move_and_drain(&shop).await?;
+    lose_pacemakers_and_standby(&mut shop).await?;
+    let started = shop.sql("SELECT pg_postmaster_start_time()").await?;
+    shop.pm(&["service", "standby", "shop", "--off"]).await?;
+    shop.cluster.runs_exactly("db.shop", 1, &[]).await?;
+
+    assert_eq!(
+        shop.sql("SELECT pg_postmaster_start_time()").await?,
+        started
+    );
+    let releases = shop
+        .cluster
+        .application("shop")
+        .await?
+        .current
+        .context("it has a version")?;
+    assert_eq!(releases.0, 2, "no failover needs a release");
+    shop.finish().await
+}
+
+/// Each sequence has two or three faults, which overlap and last up to five seconds. `PM_TEST_SEED` is the seed of the
+/// first one.
+#[tokio::test]
+async fn random_sequences_of_faults_lose_no_write() -> Result<()> {
+    let Some(mut shop) = Shop::start(true).await? else {
+        return Ok(());
+    };
+    let first = number_in("PM_TEST_SEED")?.unwrap_or(1);
+
+    for seed in (first..).take(number_in("PM_TEST_ROUNDS")?.unwrap_or(10).try_into()?) {
+        let (primary, standby) = shop.pair().await?;
+        let (mut random, began) = (fastrand::Rng::with_seed(seed), now());
+        print!("seed {seed}, primary {primary}, standby {standby}:");
+        for _ in 0..random.u8(2..=3) {
+            let machine =
+                [primary, primary, standby, standby, 6 - primary - standby][random.usize(..5)];
+            let others = [Fault::NoLeader, Fault::PartedFrom(machine % 3 + 1)];
+            let fault = random
+                .choice([&FAULTS[..], &others].concat())
+                .context("there are faults")?;
+            let time = [100, 500, 1_000, 5_000][random.usize(..4)];
+            print!(" {fault:?} on {machine} for {time} ms;");
+            shop.suffer(machine, fault).await?;
+            lasts(Duration::from_millis(time)).await;
+        }
+        shop.repair()?;
+        shop.counts()
+            .await
+            .with_context(|| format!("seed {seed}"))?;
+
+        let history = shop.history()?;
+        println!(" outage {} ms", history.longest_outage(began));
+        history.check().with_context(|| format!("seed {seed}"))?;
+    }
+    shop.pair().await?;
+    shop.finish().await
+}
+
+/// Causes faults, lets them last until the database serves or `limit` is over, and prints the outage.
+async fn measure(
+    shop: &mut Shop,
+    name: &str,
+    faults: &[(u8, Fault)],
+    limit: Option<Duration>,
+) -> Result<()> {
+    let began = now();
+    for (machine, fault) in faults {
+        shop.suffer(*machine, *fault).await?;
+    }
+    lasts(limit.unwrap_or(LEASES_END)).await;
+    if limit.is_none() {
+        shop.counts().await.context(name.to_owned())?;
+    }
+    shop.repair()?;
+    shop.counts().await?;
+    shop.cluster.all_take_part().await?;
+    shop.pair().await?;
+    println!("{name}: {} ms", shop.history()?.longest_outage(began));
+    shop.history()?.check().context(name.to_owned()).map(drop)
+}
+
+/// Prints the table in `docs/standby.md`.
+#[tokio::test]
+async fn each_fault_causes_only_a_short_outage() -> Result<()> {
+    if number_in("PM_TEST_ROUNDS")?.is_none() {
+        return Ok(());
+    }
+    let Some(mut shop) = Shop::start(true).await? else {
+        return Ok(());
+    };
+
+    for fault in FAULTS {
+        // After a failover in the first round, the last one hits the other machine.
+        for role in ["primary", "standby", "primary"] {
+            let (primary, standby) = shop.pair().await?;
+            let machine = if role == "primary" { primary } else { standby };
+            measure(
+                &mut shop,
+                &format!("{fault:?}, {role}"),
+                &[(machine, fault)],
+                None,
+            )
+            .await?;
+        }
+    }
+    let (primary, standby) = shop.pair().await?;
+    measure(
+        &mut shop,
+        "parted",
+        &[(primary, Fault::PartedFrom(standby))],
+        None,
+    )
+    .await?;
+    measure(&mut shop, "no leader", &[(primary, Fault::NoLeader)], None).await?;
+    for role in ["primary", "standby"] {
+        let (primary, standby) = shop.pair().await?;
+        let dead = if role == "primary" { primary } else { standby };
+        let faults = [(dead, Fault::NoLeader), (dead, Fault::PowerCut)];
+        measure(
+            &mut shop,
+            &format!("no leader and no {role} for 10 s"),
+            &faults,
+            Some(2 * LEASES_END),
+        )
+        .await?;
+    }
+    // The machine stays off until the third one has a standby.
+    let (primary, standby) = shop.pair().await?;
+    shop.suffer(primary, Fault::PowerCut).await?;
+    let pair = shop.pair_where(|pair| pair.0 == standby).await?;
+    shop.repair()?;
+
+    assert_eq!(pair, (standby, 6 - primary - standby));
+    shop.cluster.all_take_part().await?;
+    shop.cluster.runs_exactly("db.shop", 2, &[primary]).await?;
+    shop.finish().await
+}

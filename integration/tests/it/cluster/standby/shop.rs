@@ -1,0 +1,220 @@
+//! Three machines that run the counting application and its database, and the faults that they can suffer.
+
+use std::collections::BTreeSet;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use common::api::standby::StandbyView;
+use heart::shim::BootTime;
+use integration::{NamespaceCluster, TestApp, eventually, lasts};
+use serde_json::json;
+
+use super::history::History;
+use crate::cluster::THREE;
+use crate::databases::{POSTGRES, servers};
+
+/// Room for two copies of a PostgreSQL with its log.
+const MEBIBYTES: u64 = 1_536;
+/// The time between two looks at the history, which grows long.
+const LOOK_PAUSE: Duration = Duration::from_millis(200);
+const TABLES: &str = "CREATE TABLE IF NOT EXISTS counter AS SELECT 0::bigint AS value; \
+    CREATE TABLE IF NOT EXISTS writes (value bigint, id text)";
+
+/// Something that happens to a machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    PowerCut,
+    CutOff,
+    Frozen,
+    FullDisk,
+    WrongClock,
+    /// It cannot reach this machine, but both reach the third.
+    PartedFrom(u8),
+    /// No machine reaches a pacemaker of another one, so none of them leads.
+    NoLeader,
+}
+
+pub(super) struct Shop {
+    pub(super) cluster: NamespaceCluster,
+    history: PathBuf,
+    /// The faults that have not been repaired.
+    faults: Vec<(u8, Fault)>,
+}
+
+pub(super) fn now() -> u64 {
+    BootTime::now().0
+}
+
+impl Shop {
+    /// Deploys an instance on each machine. None if the test cannot run here.
+    pub(super) async fn start(has_standby: bool) -> Result<Option<Self>> {
+        if !servers::has_postgres()? {
+            return Ok(None);
+        }
+        let Some(cluster) = NamespaceCluster::start_lifelike(&THREE, 0, MEBIBYTES).await? else {
+            return Ok(None);
+        };
+        let history = cluster.shared().join("history");
+        fs::create_dir(&history)?;
+        fs::set_permissions(&history, Permissions::from_mode(0o777))?;
+        let mut application = TestApp::command("shop", "python3 counter.py")?;
+        application.file("counter.py", include_str!("counter.py"))?;
+        application
+            .set("/instances/0/standalone", true.into())?
+            .set("/instances/0/quantity", 3.into())?
+            .set("/application/env", json!({ "HISTORY": history }))?
+            .set(
+                "/application/release",
+                json!({ "commands": [format!("psql \"$DATABASE_URL\" -c '{TABLES}'")] }),
+            )?
+            .set(
+                "/services",
+                json!([{ "name": "db", "plugin": POSTGRES, "standby": has_standby }]),
+            )?;
+        cluster.deploy(&application).await?;
+        let shop = Self {
+            cluster,
+            history,
+            faults: Vec::new(),
+        };
+        shop.counts().await?;
+        Ok(Some(shop))
+    }
+
+    /// Runs `pm`, and returns its output if it succeeds.
+    pub(super) async fn pm(&self, arguments: &[&str]) -> Result<String> {
+        Ok(self.cluster.pm(arguments).await?.success()?.stdout)
+    }
+
+    /// Runs a statement as the application.
+    pub(super) async fn sql(&self, statement: &str) -> Result<String> {
+        let run = [
+            "run",
+            "shop",
+            "--",
+            "sh",
+            "-c",
+            "psql \"$DATABASE_URL\" -qAtc \"$0\"",
+            statement,
+        ];
+        Ok(self.pm(&run).await?.trim().to_owned())
+    }
+
+    pub(super) fn history(&self) -> Result<History> {
+        History::read(&self.history)
+    }
+
+    /// Waits until new writes are acknowledged.
+    pub(super) async fn counts(&self) -> Result<()> {
+        let since = now();
+        let counted = eventually("the application counts", || async {
+            lasts(LOOK_PAUSE).await;
+            (self.history().ok()?.writes_since(since) >= 5).then_some(())
+        });
+        self.explained(counted.await).await
+    }
+
+    /// Waits until the standby is in sync. Returns the machines of the primary and of the standby.
+    pub(super) async fn pair(&self) -> Result<(u8, u8)> {
+        self.pair_where(|_| true).await
+    }
+
+    pub(super) async fn pair_where(
+        &self,
+        is_wanted: impl Fn((u8, u8)) -> bool,
+    ) -> Result<(u8, u8)> {
+        let found = eventually("the standby is in sync", || async {
+            lasts(LOOK_PAUSE).await;
+            let view = self
+                .view()
+                .await
+                .filter(|view| view.is_in_sync && view.trouble.is_none())?;
+            let machine = |node| self.cluster.machine_of(node).ok();
+            machine(view.primary)
+                .zip(machine(view.node?))
+                .filter(|pair| is_wanted(*pair))
+        });
+        self.explained(found.await).await
+    }
+
+    async fn view(&self) -> Option<StandbyView> {
+        self.cluster
+            .application("shop")
+            .await
+            .ok()?
+            .services
+            .pop()?
+            .standby
+    }
+
+    /// Adds the faults, the cluster's explanation and the servers' logs to an error.
+    async fn explained<T>(&self, outcome: Result<T>) -> Result<T> {
+        let Err(error) = outcome else { return outcome };
+        let why = self.cluster.pm(&["why", "db.shop"]).await?;
+        let logs = self.cluster.pm(&["logs", "db.shop"]).await?;
+        Err(error.context(format!(
+            "with {:?}:\n{}{}{}",
+            self.faults, why.stdout, why.stderr, logs.stdout
+        )))
+    }
+
+    /// Causes a fault. A machine that is off suffers no other.
+    pub(super) async fn suffer(&mut self, machine: u8, fault: Fault) -> Result<()> {
+        if self.faults.contains(&(machine, Fault::PowerCut))
+            || self.faults.contains(&(machine, fault))
+        {
+            return Ok(());
+        }
+        self.faults.push((machine, fault));
+        let cluster = &mut self.cluster;
+        match fault {
+            Fault::PowerCut => cluster.lose_power(&[machine]).await,
+            Fault::CutOff => cluster.network.isolate(machine),
+            Fault::Frozen => cluster.pause_machine(machine),
+            Fault::FullDisk => cluster.fill_disk(machine, 0),
+            Fault::WrongClock => cluster.set_clock(machine, 3_600),
+            Fault::PartedFrom(other) => cluster.network.part(machine, other),
+            Fault::NoLeader => (1..=3).try_for_each(|one| cluster.network.close_api(one)),
+        }
+    }
+
+    /// Ends all faults.
+    pub(super) fn repair(&mut self) -> Result<()> {
+        let cluster = &mut self.cluster;
+        cluster.network.heal()?;
+        let mut off = BTreeSet::new();
+        for (machine, fault) in self.faults.drain(..) {
+            match fault {
+                Fault::PowerCut => off.extend([machine]),
+                Fault::Frozen => cluster.resume_machine(machine)?,
+                Fault::FullDisk => cluster.empty_disk(machine)?,
+                Fault::WrongClock => cluster.set_clock(machine, 0)?,
+                Fault::CutOff | Fault::PartedFrom(_) | Fault::NoLeader => {}
+            }
+        }
+        off.into_iter()
+            .try_for_each(|machine| cluster.restore_power(machine))
+    }
+
+    /// Checks the history, and that the database has each write exactly once.
+    pub(super) async fn finish(self) -> Result<()> {
+        let acknowledged = self.history()?.check()?;
+        let totals = "SELECT count(*), count(DISTINCT id), count(DISTINCT value), max(value), (TABLE counter) FROM writes";
+        let totals = self.sql(totals).await?;
+        let distinct: BTreeSet<u64> = totals
+            .split('|')
+            .map(str::parse)
+            .collect::<Result<_, _>>()?;
+        let stored = distinct.first().context("the database has a counter")?;
+        ensure!(
+            distinct.len() == 1 && *stored >= acknowledged,
+            "{acknowledged} writes were acknowledged: {totals}"
+        );
+        println!("all {acknowledged} writes are there");
+        self.cluster.passed();
+        Ok(())
+    }
+}

@@ -1,0 +1,82 @@
+//! What goes on inside a managed PostgreSQL: its sessions, and the indexes that depend on ICU.
+
+use anyhow::{Context as _, Result};
+use integration::{DevProcess, eventually};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use reqwest::Url;
+
+use super::managed::url;
+use super::writer::query;
+use super::{COUNT_IN_POSTGRES, POSTGRES, application, servers};
+use crate::support::deploy;
+
+/// Makes the server believe that another version of ICU built its indexes, and stops it.
+async fn pretend_other_icu(dev: &DevProcess, url: &str) -> Result<()> {
+    let server = dev.instances("db.shop").await?[0]
+        .pid
+        .context("the server runs")?;
+    let environment = std::fs::read_to_string(format!("/proc/{server}/environ"))?;
+    let password = environment
+        .split('\0')
+        .find_map(|one| one.strip_prefix("SERVER_PASSWORD="));
+    let mut url = Url::parse(url)?;
+    url.set_username("paasmaker")
+        .and(url.set_password(password))
+        .ok()
+        .context("the URL has a host")?;
+    let pretend = "UPDATE pg_database SET datcollversion = '1' WHERE datname = current_database()";
+    query(url.as_str(), pretend)
+        .await
+        .context("the administrator logs in")?;
+    Ok(kill(Pid::from_raw(server.try_into()?), Signal::SIGINT)?)
+}
+
+#[tokio::test]
+async fn locks_are_shown_and_text_indexes_follow_icu() -> Result<()> {
+    if !servers::has_postgres()? {
+        return Ok(());
+    }
+    let dev = DevProcess::start().await?;
+    deploy(&dev, &application("shop", POSTGRES, COUNT_IN_POSTGRES)?).await?;
+    let url = url(&dev, "DATABASE_URL").await?;
+    query(&url, "CREATE TABLE words (word text PRIMARY KEY)")
+        .await
+        .context("a table is created")?;
+    let file = "SELECT pg_relation_filenode('words_pkey')";
+    let before = query(&url, file).await;
+
+    let lock = || query(&url, "LOCK starts; SELECT pg_sleep(60)");
+    let shown = eventually("both sessions are shown", || async {
+        let shown = dev.pm(&["service", "show", "shop"]).await.ok()?.stdout;
+        (shown.contains("waited for a lock") && shown.contains("running a query")).then_some(shown)
+    });
+    let shown = tokio::select! {
+        shown = shown => shown?,
+        ended = futures_util::future::join(lock(), lock()) => anyhow::bail!("the sessions ended: {ended:?}"),
+    };
+    let refusal = dev
+        .pm(&["service", "standby", "shop"])
+        .await?
+        .failure()?
+        .stderr;
+    pretend_other_icu(&dev, &url).await?;
+    let has_restarted =
+        "SELECT datcollversion <> '1' FROM pg_database WHERE datname = current_database()";
+    eventually("the server has restarted", || async {
+        query(&url, has_restarted).await.filter(|one| one == "t")
+    })
+    .await?;
+
+    assert!(
+        shown.contains("2 of 200 connections") && shown.contains("LOCK starts"),
+        "{shown}"
+    );
+    assert!(
+        refusal.contains("no other machine has PostgreSQL"),
+        "{refusal}"
+    );
+    assert_ne!(query(&url, file).await, before);
+    dev.passed();
+    Ok(())
+}

@@ -1,0 +1,354 @@
+//! The leader's decisions about a database with a standby.
+
+use common::id::{ApplicationId, NodeId, PluginName};
+use common::manifest::runtime::LATEST;
+use common::manifest::service::POSTGRES;
+use common::node::Role;
+use common::replication::{ServerDuty, ServerStage, ServerStatus, SupervisorRequest};
+use pacemaker_core::command::{
+    Command, DrainForShutdown, DrainNode, RegisterNode, RemoveNode, SetStandby, StepReplication,
+    UpgradeServer,
+};
+use pacemaker_core::services::standby::{ReplicationStep, ServerSightings};
+
+use super::lost_data::{SHOP, lead_for, name, shop};
+use super::nodes::silence;
+use crate::generators::node;
+use crate::world::{Behaviour, World};
+
+const SERVER: ApplicationId = ApplicationId(2);
+
+/// A cluster whose database wants a standby, and what its leader has seen of the servers.
+struct Watch {
+    world: World,
+    seen: ServerSightings,
+    primary: NodeId,
+    /// The other two nodes.
+    others: Vec<NodeId>,
+}
+
+impl Watch {
+    fn new() -> Self {
+        let (mut world, spec) = shop(1, POSTGRES);
+        world.deploy(&spec, Behaviour::Good, true).unwrap();
+        lead_for(&mut world, 10_000);
+        let wanted = SetStandby {
+            application: SHOP,
+            service: name(),
+            is_wanted: true,
+        };
+        world.apply(&Command::SetStandby(wanted)).unwrap();
+        let primary = world.state.applications()[&SERVER].data_node.unwrap();
+        let others = (1..=3)
+            .map(NodeId)
+            .filter(|node| *node != primary)
+            .collect();
+        let mut watch = Self {
+            world,
+            seen: ServerSightings::default(),
+            primary,
+            others,
+        };
+        for node in (1..=3).map(NodeId) {
+            watch.describe(node, "a", ["15", "icu-72"]);
+        }
+        watch
+    }
+
+    /// The same with a standby that is in sync, which is returned too.
+    fn paired() -> (Self, NodeId) {
+        let mut watch = Self::new();
+        let primary = watch.primary;
+        let Some(ReplicationStep::Place(standby)) = watch.round(&[(primary, ServerStage::Serving)])
+        else {
+            panic!("no standby was placed");
+        };
+        for (stage, step) in [
+            (ServerStage::Joinable, ReplicationStep::Pair),
+            (ServerStage::InSync, ReplicationStep::Confirm),
+        ] {
+            assert_eq!(
+                watch.round(&[(primary, stage), (standby, ServerStage::Streaming)]),
+                Some(step)
+            );
+        }
+        (watch, standby)
+    }
+
+    fn describe(&mut self, id: NodeId, zone: &str, versions: [&str; 2]) {
+        let mut description = node(id.0, &[Role::Heart, Role::Router]);
+        let versions = versions
+            .into_iter()
+            .chain([LATEST])
+            .map(str::to_owned)
+            .collect();
+        description.runtimes.insert(
+            PluginName::parse("paasmaker.server.postgres").unwrap(),
+            versions,
+        );
+        description.zone = Some(zone.to_owned());
+        self.world
+            .apply(&Command::RegisterNode(RegisterNode { description }))
+            .unwrap();
+    }
+
+    fn epoch(&self) -> u64 {
+        self.world.state.applications()[&SERVER]
+            .replication
+            .as_ref()
+            .unwrap()
+            .epoch
+    }
+
+    /// Lets a second pass, after which only these servers respond. Takes the next step, and returns it.
+    fn round(&mut self, stages: &[(NodeId, ServerStage)]) -> Option<ReplicationStep> {
+        self.round_with(stages, |_| {})
+    }
+
+    fn round_with(
+        &mut self,
+        stages: &[(NodeId, ServerStage)],
+        change: impl Fn(&mut ServerStatus),
+    ) -> Option<ReplicationStep> {
+        lead_for(&mut self.world, 1_000);
+        let status = |node| {
+            let (_, stage) = *stages.iter().find(|(responding, _)| *responding == node)?;
+            let mut status = ServerStatus {
+                epoch: self.epoch(),
+                is_primary: stage.is_up(),
+                stage,
+                major: Some(15),
+                ..ServerStatus::default()
+            };
+            change(&mut status);
+            Some(status)
+        };
+        let asked = self
+            .world
+            .state
+            .instructions(SERVER, &self.seen)
+            .into_iter();
+        let responses = asked.map(|one| (one.node, status(one.node))).collect();
+        self.seen.note(self.world.now, responses);
+        let command = self.world.state.replication_step(SERVER, &self.seen)?;
+        self.world
+            .apply(&Command::StepReplication(command.clone()))
+            .unwrap();
+        Some(command.step)
+    }
+
+    fn duty_of(&self, node: NodeId) -> Option<ServerDuty> {
+        let all = self.world.state.instructions(SERVER, &self.seen);
+        match all.into_iter().find(|one| one.node == node)?.request {
+            SupervisorRequest::Instruct { role, .. } => role.map(|role| role.duty),
+            SupervisorRequest::Renew { .. } | SupervisorRequest::Describe => None,
+        }
+    }
+
+    fn data_node(&self) -> Option<NodeId> {
+        self.world.state.applications()[&SERVER].data_node
+    }
+}
+
+#[test]
+fn standby_goes_to_another_zone_but_only_with_the_same_postgresql_and_icu() {
+    let placed = |versions| {
+        let mut watch = Watch::new();
+        let (near, far) = (watch.others[0], watch.others[1]);
+        watch.describe(far, "b", versions);
+        let step = watch.round(&[(watch.primary, ServerStage::Serving)]);
+        [near, far].map(|node| step == Some(ReplicationStep::Place(node)))
+    };
+
+    assert_eq!(placed(["15", "icu-72"]), [false, true]);
+    assert_eq!(placed(["15", "icu-76"]), [true, false]);
+    assert_eq!(placed(["17", "icu-72"]), [true, false]);
+}
+
+#[test]
+fn standby_is_promoted_only_when_it_no_longer_hears_from_the_primary() {
+    let (mut watch, standby) = Watch::paired();
+
+    watch.round_with(&[(standby, ServerStage::Streaming)], |status| {
+        status.has_granted_lease = true
+    });
+    assert_eq!(watch.data_node(), Some(watch.primary));
+    watch.round(&[(standby, ServerStage::Waiting)]);
+
+    assert_eq!(watch.data_node(), Some(standby));
+    assert!(matches!(
+        watch.duty_of(watch.primary),
+        Some(ServerDuty::Standby(_))
+    ));
+}
+
+#[test]
+fn standby_that_was_dropped_is_never_promoted() {
+    let (mut watch, standby) = Watch::paired();
+    let outdated = StepReplication {
+        server: SERVER,
+        epoch: watch.epoch(),
+        step: ReplicationStep::Promote(String::new()),
+    };
+
+    assert_eq!(
+        watch.round(&[(watch.primary, ServerStage::Fenced)]),
+        Some(ReplicationStep::Unpair)
+    );
+    for _ in 0..40 {
+        watch.round(&[(standby, ServerStage::Waiting)]);
+    }
+
+    assert!(
+        watch
+            .world
+            .apply(&Command::StepReplication(outdated))
+            .is_err()
+    );
+    assert_eq!(watch.data_node(), Some(watch.primary));
+    assert!(watch.world.state.problems_of_standbys()[0].contains("does not respond"));
+    assert_eq!(watch.world.state.only_copies(watch.primary).len(), 1);
+}
+
+#[test]
+fn failed_standby_is_replaced_and_keeps_its_data_until_its_successor_is_in_sync() {
+    let (mut watch, failed) = Watch::paired();
+    let primary = watch.primary;
+    watch.round(&[(primary, ServerStage::Fenced)]);
+
+    let placed = (0..40).find_map(|_| match watch.round(&[(primary, ServerStage::Serving)])? {
+        ReplicationStep::Place(node) => Some(node),
+        _ => None,
+    });
+    let standby = placed.unwrap();
+    watch.round(&[
+        (primary, ServerStage::Joinable),
+        (standby, ServerStage::Streaming),
+    ]);
+    assert_eq!(watch.duty_of(failed), None);
+    watch.round(&[
+        (primary, ServerStage::InSync),
+        (standby, ServerStage::Streaming),
+    ]);
+    assert!(matches!(
+        watch.duty_of(failed),
+        Some(ServerDuty::Retired(_))
+    ));
+    let step = watch.round(&[
+        (primary, ServerStage::InSync),
+        (failed, ServerStage::Deleted),
+    ]);
+
+    assert_eq!(step, Some(ReplicationStep::Forget(failed)));
+}
+
+#[test]
+fn removing_the_machine_of_a_primary_loses_nothing_if_its_standby_is_in_sync() {
+    let (mut watch, standby) = Watch::paired();
+    let node = watch.primary;
+    silence(&mut watch.world, node);
+    lead_for(&mut watch.world, 20_000);
+
+    watch
+        .world
+        .apply(&Command::DrainNode(DrainNode { node }))
+        .unwrap();
+    watch
+        .world
+        .apply(&Command::RemoveNode(RemoveNode {
+            node,
+            loses_data: false,
+        }))
+        .unwrap();
+
+    assert_eq!(watch.data_node(), Some(standby));
+    assert_eq!(watch.duty_of(standby), Some(ServerDuty::Alone(None)));
+    assert_eq!(watch.world.state.problems_of_data(), [] as [&str; 0]);
+}
+
+#[test]
+fn cluster_from_an_old_backup_learns_of_a_later_failover() {
+    let (mut watch, standby) = Watch::paired();
+    let later = watch.epoch() + 1_000;
+
+    let stages = [
+        (watch.primary, ServerStage::Streaming),
+        (standby, ServerStage::InSync),
+    ];
+    watch.round_with(&stages, |status| status.epoch = later);
+
+    assert_eq!(watch.data_node(), Some(standby));
+    assert!(watch.epoch() > later);
+}
+
+#[test]
+fn upgrade_is_refused_until_the_standby_is_gone() {
+    let (mut watch, standby) = Watch::paired();
+    let upgrade = UpgradeServer {
+        application: SHOP,
+        service: name(),
+        undo: false,
+    };
+    let upgrade = Command::UpgradeServer(upgrade);
+
+    assert!(
+        watch
+            .world
+            .apply(&upgrade)
+            .unwrap_err()
+            .message
+            .contains("--off")
+    );
+    let unwanted = SetStandby {
+        application: SHOP,
+        service: name(),
+        is_wanted: false,
+    };
+    watch.world.apply(&Command::SetStandby(unwanted)).unwrap();
+    assert!(
+        watch
+            .world
+            .apply(&upgrade)
+            .unwrap_err()
+            .message
+            .contains("being removed")
+    );
+    for _ in 0..2 {
+        watch.round(&[
+            (watch.primary, ServerStage::Serving),
+            (standby, ServerStage::Deleted),
+        ]);
+    }
+    assert!(watch.world.apply(&upgrade).is_ok());
+}
+
+#[test]
+fn standby_without_data_is_not_promoted() {
+    let (mut watch, standby) = Watch::paired();
+
+    watch.round_with(&[(standby, ServerStage::Waiting)], |status| {
+        status.major = None
+    });
+
+    assert_eq!(watch.data_node(), Some(watch.primary));
+}
+
+#[test]
+fn shutdown_waits_only_until_the_servers_have_changed_places() {
+    let (mut watch, standby) = Watch::paired();
+    let node = watch.primary;
+    watch
+        .world
+        .apply(&Command::DrainForShutdown(DrainForShutdown { node }))
+        .unwrap();
+    lead_for(&mut watch.world, 60_000);
+    assert_eq!(watch.world.state.movable_instances_on(node), 1);
+
+    watch.round(&[
+        (node, ServerStage::InSync),
+        (standby, ServerStage::Streaming),
+    ]);
+
+    assert_eq!(watch.data_node(), Some(standby));
+    assert_eq!(watch.world.state.movable_instances_on(node), 0);
+}
