@@ -24,7 +24,7 @@ pub(super) async fn watch(member: Arc<Member>) {
     let report = |trouble| {
         member
             .condition
-            .send_modify(|condition| condition.disk_trouble = trouble)
+            .send_modify(|condition| condition.disk_trouble = trouble);
     };
     let mut roles = member.role.subscribe();
     while roles

@@ -68,7 +68,7 @@ pub(super) async fn rejoin(member: &Member, successor: &Lineage) -> io::Result<b
             ));
         }
         Ok(Divergence::Unrelated) => {
-            log("this machine has an outdated copy of the data, which will be replaced")
+            log("this machine has an outdated copy of the data, which will be replaced");
         }
         Err(error) => log(&format!(
             "could not count the unacknowledged commits that will be dropped: {error}"

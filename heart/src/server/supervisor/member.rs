@@ -216,6 +216,10 @@ pub(super) fn log(line: &str) {
     writeln!(io::stderr(), "paasmaker: {line}").unwrap_or_default();
 }
 
+#[expect(
+    clippy::needless_pass_by_value,
+    reason = "it is the argument of `map_err`"
+)]
 pub(super) fn query_failed(error: tokio_postgres::Error) -> io::Error {
     io::Error::other(error_chain(&error))
 }

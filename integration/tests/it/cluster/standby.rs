@@ -188,7 +188,11 @@ async fn random_sequences_of_faults_lose_no_write() -> Result<()> {
     };
     let first = number_in("PM_TEST_SEED")?.unwrap_or(1);
 
-    for seed in (first..).take(number_in("PM_TEST_ROUNDS")?.unwrap_or(10).try_into()?) {
+    // Both times outlast a lease.
+    let (count, longest) =
+        number_in("PM_TEST_ROUNDS")?.map_or((10, 3_500), |rounds| (rounds, 5_000));
+
+    for seed in first..first + count {
         let (primary, standby) = shop.pair().await?;
         let (mut random, began) = (fastrand::Rng::with_seed(seed), now());
         print!("seed {seed}, primary {primary}, standby {standby}:");
@@ -199,7 +203,7 @@ async fn random_sequences_of_faults_lose_no_write() -> Result<()> {
             let fault = random
                 .choice([&FAULTS[..], &others].concat())
                 .context("there are faults")?;
-            let time = [100, 500, 1_000, 5_000][random.usize(..4)];
+            let time = [100, 500, 1_000, longest][random.usize(..4)];
             print!(" {fault:?} on {machine} for {time} ms;");
             shop.suffer(machine, fault).await?;
             lasts(Duration::from_millis(time)).await;

@@ -22,7 +22,7 @@ async fn pretend_other_icu(dev: &DevProcess, url: &str) -> Result<()> {
         .find_map(|one| one.strip_prefix("SERVER_PASSWORD="));
     let mut url = Url::parse(url)?;
     url.set_username("paasmaker")
-        .and(url.set_password(password))
+        .and_then(|()| url.set_password(password))
         .ok()
         .context("the URL has a host")?;
     let pretend = "UPDATE pg_database SET datcollversion = '1' WHERE datname = current_database()";

@@ -154,10 +154,10 @@ impl Replication {
     fn take(&mut self, step: &ReplicationStep, primary: &mut NodeId) -> Result<bool, Rejection> {
         match (step, self.standby, self.phase) {
             (ReplicationStep::Place(node), ..) if self.is_wanted && node != primary => {
-                self.seat(Some(*node))
+                self.seat(Some(*node));
             }
             (ReplicationStep::Pair, Some(_), StandbyPhase::Joining) => {
-                self.phase = StandbyPhase::Pairing
+                self.phase = StandbyPhase::Pairing;
             }
             (ReplicationStep::Unpair, ..) => self.phase = StandbyPhase::Joining,
             (ReplicationStep::Promote(_), Some(standby), StandbyPhase::InSync) => {
@@ -182,7 +182,7 @@ impl Replication {
             (ReplicationStep::Confirm, StandbyPhase::Pairing) => self.phase = StandbyPhase::InSync,
             (ReplicationStep::Forget(node), _) => self.retired.retain(|retired| retired != node),
             (ReplicationStep::EndMove(_), _) if self.destination.is_some() => {
-                self.destination = None
+                self.destination = None;
             }
             (ReplicationStep::Report(trouble), _) => {
                 self.trouble = trouble.as_deref().map(|why| head(why, MESSAGE_MAX_BYTES));

@@ -170,7 +170,7 @@ fn standby_is_promoted_only_when_it_no_longer_hears_from_the_primary() {
     let (mut watch, standby) = Watch::paired();
 
     watch.round_with(&[(standby, ServerStage::Streaming)], |status| {
-        status.has_granted_lease = true
+        status.has_granted_lease = true;
     });
     assert_eq!(watch.data_node(), Some(watch.primary));
     watch.round(&[(standby, ServerStage::Waiting)]);
@@ -327,7 +327,7 @@ fn standby_without_data_is_not_promoted() {
     let (mut watch, standby) = Watch::paired();
 
     watch.round_with(&[(standby, ServerStage::Waiting)], |status| {
-        status.major = None
+        status.major = None;
     });
 
     assert_eq!(watch.data_node(), Some(watch.primary));
