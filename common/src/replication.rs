@@ -40,11 +40,11 @@ pub struct ServerRole {
     pub node: NodeId,
     /// The length of a lease.
     pub lease: Span,
-    /// What the server does.
+    /// Its work in this role.
     pub duty: ServerDuty,
 }
 
-/// What a server does in its role.
+/// The work of a server in its role.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ServerDuty {
@@ -107,7 +107,7 @@ pub struct ServerStatus {
     pub epoch: u64,
     /// True if its role is that of a primary.
     pub is_primary: bool,
-    /// How far it has got in that role.
+    /// Its progress in that role.
     pub stage: ServerStage,
     /// The major version of its data, if it has any.
     pub major: Option<u32>,
@@ -117,7 +117,7 @@ pub struct ServerStatus {
     pub trouble: Option<String>,
 }
 
-/// How far a server has got in its role.
+/// The progress of a server in its role.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ServerStage {

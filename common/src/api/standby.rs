@@ -1,4 +1,4 @@
-//! The standby of a managed PostgreSQL, and what is going on inside a database.
+//! The standby of a managed PostgreSQL, and the activity of a database.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -82,7 +82,7 @@ pub struct SlowSession {
 }
 
 impl SlowSession {
-    /// What the session is doing, for example `process 12 has waited for a lock of process 9 for 3 s`.
+    /// Describes the session, for example `process 12 has waited for a lock of process 9 for 3 s`.
     #[must_use]
     pub fn in_words(&self) -> String {
         let blockers: Vec<String> = self.blocked_by.iter().map(ToString::to_string).collect();

@@ -1,4 +1,4 @@
-//! What goes on inside a managed PostgreSQL: its sessions, and the indexes that depend on ICU.
+//! The sessions of a managed PostgreSQL, and its indexes that depend on ICU.
 
 use anyhow::{Context as _, Result};
 use integration::{DevProcess, eventually};

@@ -14,7 +14,7 @@ pub struct Replication {
     pub epoch: u64,
     /// The node of the standby.
     pub standby: Option<NodeId>,
-    /// How far the standby has got.
+    /// The progress of the standby.
     pub phase: StandbyPhase,
     /// Nodes of former standbys. They keep their data until it is no longer needed.
     pub retired: BTreeSet<NodeId>,
@@ -24,7 +24,7 @@ pub struct Replication {
     pub trouble: Option<String>,
 }
 
-/// How far a standby has got.
+/// The progress of a standby.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StandbyPhase {
     /// It is catching up, and the primary serves alone.
