@@ -18,9 +18,10 @@ use common::api::applications::SuggestedService;
 use common::api::{ApplicationView, JobStarted};
 use common::id::ApplicationName;
 use common::origin::Origin;
-use common::project::{SERVICES_KEY, without_suggestions};
 use common::repository::ProjectFolder;
 use common::revision::Revision;
+use common::suggestions::SERVICES_KEY;
+use project::without_suggestions;
 
 use crate::access::GlobalArguments;
 use crate::connection::Connection;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueHint};
 use common::manifest;
-use common::project::SERVICES_KEY;
+use common::suggestions::SERVICES_KEY;
 use package::PMIGNORE;
 
 use crate::error::{CommandError, code};

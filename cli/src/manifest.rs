@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use common::api::runtimes::RuntimeView;
 use common::id::ApplicationName;
 use common::manifest::{self, Checked, Fault, MANIFEST_MAX_BYTES, Notice};
-use common::project::{Approach, ComposeSettings};
+use project::{Approach, ComposeSettings};
 
 use crate::error::{CommandError, code};
-use crate::project;
+use crate::project::recognise;
 
 /// The name of a manifest.
 pub(crate) const MANIFEST_FILE: &str = "manifest.yml";
@@ -122,7 +122,7 @@ pub(crate) fn take(
     name: Option<&ApplicationName>,
     (runtimes, approach): (&[RuntimeView], Approach),
 ) -> Result<Manifest, CommandError> {
-    let taken = project::recognise(directory, name, (runtimes, approach));
+    let taken = recognise(directory, name, (runtimes, approach));
     let taken = taken.map_err(|error| CommandError::new(code::FILE, doing, error.to_string()))?;
     let path = directory.join(MANIFEST_FILE);
     let mut checked = manifest::parse(&taken.manifest).map_err(|faults| {

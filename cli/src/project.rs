@@ -8,7 +8,7 @@ use std::path::Path;
 
 use common::api::runtimes::RuntimeView;
 use common::id::ApplicationName;
-use common::project::{self, Approach, DetectedProject, Source, Unknown};
+use project::{Approach, DetectedProject, Source, Unknown};
 
 #[cfg(test)]
 mod tests;

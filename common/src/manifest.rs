@@ -13,6 +13,7 @@
 
 pub mod runtime;
 pub mod service;
+pub mod tree;
 
 mod added_cron;
 mod check;
@@ -33,7 +34,6 @@ mod schema;
 mod settings;
 mod shape;
 mod suggest;
-pub(crate) mod tree;
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -177,7 +177,7 @@ pub fn renamed(text: &str, name: &crate::id::ApplicationName) -> Option<String> 
 ///
 /// # Errors
 /// Why the text cannot be read.
-pub(crate) fn foreign(text: &str) -> Result<(Rc<tree::Node>, Vec<Fault>), Fault> {
+pub fn foreign(text: &str) -> Result<(Rc<tree::Node>, Vec<Fault>), Fault> {
     let mut faults = Faults::default();
     let root = tree::build(text, &mut faults);
     let mut faults = faults.into_result().err().unwrap_or_default();

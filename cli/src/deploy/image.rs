@@ -2,7 +2,7 @@
 
 use common::id::ApplicationName;
 use common::image::is_reference;
-use common::project::of_image;
+use project::of_image;
 
 use super::{DeployArguments, deploy, find, human};
 use crate::access::GlobalArguments;

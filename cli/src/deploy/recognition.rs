@@ -2,7 +2,7 @@
 //! faults, and then with what the cluster can run and how it has built the application so far.
 
 use common::api::{ApplicationView, NoQuery, runtimes};
-use common::project::Approach;
+use project::Approach;
 
 use super::{DeployArguments, deploying, find};
 use crate::connection::Connection;

@@ -5,7 +5,7 @@
 use common::api::ApplicationView;
 use common::api::settings::{CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter};
 use common::id::{ApplicationName, InstanceTypeName};
-use common::project::ComposeSettings;
+use project::ComposeSettings;
 
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};

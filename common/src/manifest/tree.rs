@@ -16,11 +16,11 @@ use cost::Cost;
 
 /// A position in the document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Position {
+pub struct Position {
     /// The line, from 1.
-    pub(crate) line: u32,
+    pub line: u32,
     /// The column in characters, from 1.
-    pub(crate) column: u32,
+    pub column: u32,
 }
 
 impl Position {
@@ -30,8 +30,9 @@ impl Position {
 
 /// A value of the document.
 #[derive(Debug)]
-pub(crate) struct Node {
-    pub(crate) place: Position,
+pub struct Node {
+    /// The position of the value.
+    pub place: Position,
     pub(crate) content: Content,
     cost: Cost,
 }
@@ -46,24 +47,28 @@ pub(crate) enum Content {
 
 /// A scalar as written. Its meaning depends on the type that is expected.
 #[derive(Debug)]
-pub(crate) struct Scalar {
-    pub(crate) text: String,
+pub struct Scalar {
+    /// The text, without quotes.
+    pub text: String,
     /// False if it was quoted, written as a block, or tagged as text. Then it is never null or a number where any
     /// value is allowed.
-    pub(crate) plain: bool,
+    pub plain: bool,
 }
 
 /// A key of a mapping, with its value. Keys are unique within a mapping.
 #[derive(Debug)]
-pub(crate) struct Entry {
-    pub(crate) key: String,
-    pub(crate) place: Position,
-    pub(crate) value: Rc<Node>,
+pub struct Entry {
+    /// The key.
+    pub key: String,
+    /// The position of the key.
+    pub place: Position,
+    /// The value.
+    pub value: Rc<Node>,
 }
 
 impl Node {
     /// The entries of the list under a key, or the single value that stands for one.
-    pub(crate) fn one_or_more(&self, key: &str) -> impl Iterator<Item = &Self> + use<'_> {
+    pub fn one_or_more(&self, key: &str) -> impl Iterator<Item = &Self> + use<'_> {
         let value = self.get(key);
         let items = value
             .map(Self::items)
@@ -74,17 +79,17 @@ impl Node {
     }
 
     /// The value under `key`, if this is a mapping that has it.
-    pub(crate) fn get(&self, key: &str) -> Option<&Self> {
+    pub fn get(&self, key: &str) -> Option<&Self> {
         self.entry(key).map(|entry| &*entry.value)
     }
 
     /// The entry of `key`, if this is a mapping that has it.
-    pub(crate) fn entry(&self, key: &str) -> Option<&Entry> {
+    pub fn entry(&self, key: &str) -> Option<&Entry> {
         self.entries().iter().find(|entry| entry.key == key)
     }
 
     /// The entries of a mapping; empty for anything else.
-    pub(crate) fn entries(&self) -> &[Entry] {
+    pub fn entries(&self) -> &[Entry] {
         match &self.content {
             Content::Map(entries) => entries,
             Content::Scalar(_) | Content::List(_) => &[],
@@ -92,7 +97,7 @@ impl Node {
     }
 
     /// The items of a list; empty for anything else.
-    pub(crate) fn items(&self) -> &[Rc<Self>] {
+    pub fn items(&self) -> &[Rc<Self>] {
         match &self.content {
             Content::List(items) => items,
             Content::Scalar(_) | Content::Map(_) => &[],
@@ -100,7 +105,7 @@ impl Node {
     }
 
     /// The scalar, if this is one.
-    pub(crate) fn scalar(&self) -> Option<&Scalar> {
+    pub fn scalar(&self) -> Option<&Scalar> {
         match &self.content {
             Content::Scalar(scalar) => Some(scalar),
             Content::List(_) | Content::Map(_) => None,
@@ -108,14 +113,14 @@ impl Node {
     }
 
     /// The text of a scalar that is not null.
-    pub(crate) fn text(&self) -> Option<&str> {
+    pub fn text(&self) -> Option<&str> {
         self.scalar()
             .filter(|scalar| !scalar.is_null())
             .map(|scalar| scalar.text.as_str())
     }
 
     /// True for a scalar that means null.
-    pub(crate) fn is_null(&self) -> bool {
+    pub fn is_null(&self) -> bool {
         self.scalar().is_some_and(Scalar::is_null)
     }
 }

@@ -1,10 +1,7 @@
-//! Kept paths in manifests, and in recognized projects.
+//! Kept paths in manifests.
 
 use common::application::VersionSpec;
 use common::manifest::{self, Fault};
-use common::project::without_suggestions;
-
-use crate::projects::taken;
 
 /// Reads a manifest with these kept paths, and more keys for its only type.
 fn read(keep: &str, more: &str) -> Result<VersionSpec, Vec<Fault>> {
@@ -65,49 +62,4 @@ services: [{name: files, plugin: paasmaker.service.filesystem}]";
     let commands = &spec.instance_types[0].startup[0].commands;
     assert!(matches!(&commands[..], [only] if only.contains("/data/files/data/uploads")));
     assert!(read("[data]", linker).is_err());
-}
-
-#[test]
-fn django_keeps_its_sqlite_database_and_its_uploads() {
-    let new = "'ENGINE': 'django.db.backends.sqlite3',\n'NAME': BASE_DIR / 'db.sqlite3',\n";
-    let old = "\"NAME\": os.path.join(BASE_DIR, \"var\", \"shop.sqlite\"),\nMEDIA_ROOT = os.path.join(BASE_DIR, 'media')";
-    let other = "# 'NAME': BASE_DIR / 'db.sqlite3',\nMEDIA_ROOT = BASE_DIR / 'media'";
-    let cases: [(&str, &[&str]); 3] = [
-        (new, &["db.sqlite3"]),
-        (old, &["var/shop.sqlite", "media"]),
-        (other, &[]),
-    ];
-    for (settings, expected) in cases {
-        let files = [
-            ("manage.py", ""),
-            ("shop/wsgi.py", ""),
-            ("shop/settings.py", settings),
-        ];
-
-        let text = taken(&files).unwrap().manifest;
-
-        assert_eq!(kept(&manifest::parse(&text).unwrap().spec), expected);
-        let without = manifest::parse(&without_suggestions(&text)).unwrap().spec;
-        assert!(without.keep.is_empty() && without.services.is_empty());
-    }
-}
-
-#[test]
-fn every_database_of_a_python_project_is_kept() {
-    let django = "ENGINE = 'sqlite'\nA = BASE_DIR / 'tasks.sqlite3'\nB = BASE_DIR / 'db.sqlite3'\n";
-    let flask = "URI = 'sqlite:///' + os.path.join(basedir, 'app.db')\n";
-    for (file, text, expected) in [
-        (
-            "shop/settings.py",
-            django,
-            r#"keep: ["tasks.sqlite3", "db.sqlite3"]"#,
-        ),
-        ("config.py", flask, r#"keep: ["app.db"]"#),
-    ] {
-        let files = [("Procfile", "web: x"), ("manage.py", ""), (file, text)];
-
-        let manifest = taken(&files).unwrap().manifest;
-
-        assert!(manifest.contains(expected), "{manifest}");
-    }
 }

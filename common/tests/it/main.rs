@@ -32,12 +32,4 @@ mod manifest_schema;
 #[cfg(test)]
 mod manifest_values;
 #[cfg(test)]
-mod project_containers;
-#[cfg(test)]
-mod project_databases;
-#[cfg(test)]
-mod project_languages;
-#[cfg(test)]
-mod projects;
-#[cfg(test)]
 mod samples;

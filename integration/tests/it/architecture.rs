@@ -14,11 +14,12 @@ use serde::Deserialize;
 /// Which crate may import which of ours, in its code and in its tests.
 ///
 /// `integration` boots the roles in its own process, and a heart and a router are given a client.
-const EDGES: [(&str, &[&str]); 13] = [
+const EDGES: &[(&str, &[&str])] = &[
     ("common", &[]),
     ("host", &[]),
     ("logs", &["common", "host"]),
     ("package", &["common", "host"]),
+    ("project", &["common"]),
     ("pacemaker-core", &["common"]),
     ("pacemaker-client", &["common", "host"]),
     ("pacemaker-console", &["common", "host", "pacemaker-client"]),
@@ -59,6 +60,7 @@ const EDGES: [(&str, &[&str]); 13] = [
             "package",
             "pacemaker",
             "pacemaker-client",
+            "project",
         ],
     ),
     (
@@ -68,7 +70,7 @@ const EDGES: [(&str, &[&str]); 13] = [
 ];
 
 /// The crates that decide: no clock, no randomness, no IO, no async.
-const PURE: [&str; 2] = ["common", "pacemaker-core"];
+const PURE: [&str; 3] = ["common", "pacemaker-core", "project"];
 
 /// What a pure crate never lists outside of its tests, or anything that begins so.
 const IMPURE: [&str; 22] = [

@@ -11,8 +11,10 @@ use common::credentials::usual_variables;
 use common::id::{ServiceName, WorkspaceStub};
 use common::keep::KeptPath;
 use common::manifest::{Notice, service};
-use common::project::{LINK_MEDIA, MEDIA, SERVICE_VARIABLES_MAX_BYTES, SERVICES_KEY, SERVICES_MAX};
 use common::secret::Hidden;
+use common::suggestions::{
+    LINK_MEDIA, MEDIA, SERVICE_VARIABLES_MAX_BYTES, SERVICES_KEY, SERVICES_MAX,
+};
 use pacemaker_core::State;
 use pacemaker_core::command::{AddService, Command};
 

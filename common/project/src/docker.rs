@@ -1,0 +1,214 @@
+//! `Dockerfile`s that begin with the official image of a language. They are translated, and run on the system of the
+//! nodes. Others are built with `buildah` (`image`).
+
+mod command;
+mod copy;
+mod file;
+pub(super) mod image;
+mod layout;
+
+use std::collections::BTreeMap;
+
+use common::launch::quoted;
+use common::manifest::runtime;
+
+use super::Source;
+use super::draft::{Draft, Language, Program};
+use super::version::single;
+use super::write::taking_over;
+
+pub(super) use command::with_port;
+use command::{carried, shell};
+use file::{Instruction, expand, read, variables};
+use layout::Layout;
+
+pub(super) const FILE: &str = "Dockerfile";
+/// Official images, each with its runtime and how many numbers of a version matter.
+const IMAGES: [(&str, &str, usize); 9] = [
+    ("python", runtime::PYTHON, 2),
+    ("node", runtime::NODE, 1),
+    ("ruby", runtime::RUBY, 2),
+    ("php", runtime::PHP, 2),
+    ("golang", runtime::GO, 2),
+    ("openjdk", runtime::JAVA, 1),
+    ("eclipse-temurin", runtime::JAVA, 1),
+    ("amazoncorretto", runtime::JAVA, 1),
+    ("composer", runtime::PHP, 2),
+];
+/// The port for an application that does not name one.
+pub(super) const USUAL_PORT: &str = "80";
+/// Creates the virtual environment for Python packages.
+const ENVIRONMENT: &str = "python -m venv .venv";
+
+/// Adds the content of a `Dockerfile`. Returns false if there is none, or if it cannot be carried over, which is
+/// reported.
+pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
+    let Some(text) = source.text(FILE) else {
+        return false;
+    };
+    let instructions = read(&text);
+    let mut known = BTreeMap::new();
+    let before = instructions.iter().take_while(|one| one.name != "FROM");
+    for argument in before.filter(|one| one.name == "ARG") {
+        known.extend(variables(&argument.rest));
+    }
+    let bases = instructions.iter().filter(|one| one.name == "FROM");
+    let bases: Vec<&Instruction> = bases.collect();
+    let language = match bases.as_slice() {
+        [base] => language(&expand(&base.rest, &known), base.line),
+        _ => None,
+    };
+    let program = last(&instructions);
+    let (Some(language), Some(program)) = (language, program) else {
+        let line = bases.last().map_or(1, |base| base.line);
+        draft.notice(format!(
+            "{FILE}:{line} is not carried over: it must begin with the official image of a language and end with a command; the project's other files are used instead"
+        ));
+        return false;
+    };
+    let mut layout = Layout::of(&instructions, draft);
+    known.insert("HOME".to_owned(), layout.here.clone());
+    known.insert("PATH".to_owned(), "/usr/local/bin:/usr/bin:/bin".to_owned());
+    draft.language = Some(language);
+    draft.is_translated = true;
+    for instruction in &instructions {
+        carry(instruction, &mut layout, &mut known, source, draft);
+    }
+    let exposed = instructions.iter().rev().find(|one| one.name == "EXPOSE");
+    let port = exposed.and_then(|one| one.rest.split('/').next());
+    let port = port.map(|port| expand(port, &known));
+    let (text, has_port) = with_port(
+        &layout.moved(&program.rest),
+        port.as_deref().unwrap_or(USUAL_PORT),
+    );
+    let why = format!("{FILE}:{}", program.line);
+    let fixed = port
+        .as_deref()
+        .unwrap_or(USUAL_PORT)
+        .trim()
+        .parse::<u16>()
+        .ok()
+        .filter(|_| !has_port && exposed.is_some() && source.may_fix_port());
+    if !has_port && fixed.is_none() {
+        draft.notice(format!(
+            "{why} does not say which port it listens on: here the number is in PORT, and differs each time"
+        ));
+    }
+    let text = match layout.place() {
+        Some(place) => format!("cd {} && {}", quoted(&place), taking_over(&text)),
+        None => text,
+    };
+    draft.serve(Program::Shell(text), &why);
+    if let Some((port, process)) = fixed.zip(draft.processes.last_mut()) {
+        process.keys.insert("port", port.into());
+    }
+    true
+}
+
+/// Adds only the command of the last stage, for a project that is built from its language's files.
+pub(super) fn add_command(source: &Source<'_>, draft: &mut Draft) {
+    let instructions = read(&source.text(FILE).unwrap_or_default());
+    let stage = instructions.rsplit(|one| one.name == "FROM").next();
+    if let Some(command) = stage.and_then(last) {
+        let program = command.rest.split_whitespace().next().unwrap_or_default();
+        if program.starts_with('/')
+            && !["/bin/", "/usr/bin/", "/app/"]
+                .iter()
+                .any(|known| program.starts_with(known))
+        {
+            draft.refuse(format!(
+                "{FILE}:{}: `{program}` exists only in the image: write a Procfile with a line such as `web: COMMAND`",
+                command.line
+            ));
+        }
+        let port = instructions
+            .iter()
+            .rfind(|one| one.name == "EXPOSE")
+            .and_then(|one| one.rest.split('/').next());
+        let (text, _) = with_port(&command.rest, port.unwrap_or(USUAL_PORT));
+        draft.serve(Program::Shell(text), &format!("{FILE}:{}", command.line));
+    }
+}
+
+/// Carries over an instruction, or reports why not.
+fn carry(
+    Instruction { name, rest, line }: &Instruction,
+    layout: &mut Layout,
+    known: &mut BTreeMap<String, String>,
+    source: &Source<'_>,
+    draft: &mut Draft,
+) {
+    let why = format!("{FILE}:{line}");
+    match name.as_str() {
+        "ARG" | "ENV" => {
+            for (variable, value) in variables(rest) {
+                let value = layout.moved(&expand(&value, known));
+                if name == "ENV" {
+                    draft.set(&variable, value.clone());
+                }
+                known.insert(variable, value);
+            }
+        }
+        "WORKDIR" => layout.go_to(&expand(rest, known)),
+        "RUN" => {
+            let is_python = draft
+                .language
+                .as_ref()
+                .is_some_and(|one| one.plugin == runtime::PYTHON);
+            let has_environment = draft.prepare.iter().any(|known| known.text == ENVIRONMENT);
+            let text = layout.moved(&shell(rest));
+            if is_python && !has_environment && text.contains("pip") {
+                draft.prepare(ENVIRONMENT, &why);
+            }
+            let (command, is_whole) = carried(&text);
+            if !is_whole {
+                draft.is_translated = false;
+                draft.notice(format!(
+                    "{why} changes the system (`{}`), but programs use the system of the nodes: install it there",
+                    rest.chars().take(80).collect::<String>()
+                ));
+            }
+            if let Some(command) = command {
+                draft.prepare(layout.inside(&command), &why);
+            }
+        }
+        "COPY" | "ADD" => copy::add(rest, layout, source, draft, &why),
+        "VOLUME" => {
+            draft.is_translated = false;
+            draft.notice(format!( "{why}: data written to {rest} is lost at the next deployment: let the program write below its own directory, and run `pm keep APP PATH`" ));
+        }
+        "HEALTHCHECK" => draft.notice(format!(
+            "{why}: write `health: {{path: …}}` in the manifest"
+        )),
+        _ => {}
+    }
+}
+
+fn language(image: &str, line: usize) -> Option<Language> {
+    let mut words = image.split_whitespace();
+    let image = words.find(|word| !word.starts_with("--"))?;
+    let image = image.split('@').next()?;
+    let (name, tag) = image.split_once(':').unwrap_or((image, ""));
+    let name = name.strip_prefix("docker.io/").unwrap_or(name);
+    let name = name.strip_prefix("library/").unwrap_or(name);
+    let (_, plugin, numbers) = IMAGES.iter().find(|(official, _, _)| *official == name)?;
+    // `alpine3.18` is the system's version, not the language's.
+    let is_version = tag.starts_with(|first: char| first.is_ascii_digit());
+    let version = single(tag, *numbers).filter(|_| is_version);
+    let version = version.unwrap_or_else(|| runtime::LATEST.to_owned());
+    Some(Language::new(plugin, version, &format!("{FILE}:{line}")))
+}
+
+/// The command: the entry point, followed by its default arguments.
+fn last(instructions: &[Instruction]) -> Option<Instruction> {
+    let find = |name: &str| instructions.iter().rev().find(|one| one.name == name);
+    let (entry, command) = (find("ENTRYPOINT"), find("CMD"));
+    let words = [entry, command].into_iter().flatten();
+    let text: Vec<String> = words.map(|one| shell(&one.rest)).collect();
+    let place = command.or(entry)?;
+    Some(Instruction {
+        name: place.name.clone(),
+        rest: text.join(" "),
+        line: place.line,
+    })
+}

@@ -1,0 +1,372 @@
+//! A draft of a manifest, in which each part knows the file that it comes from.
+
+use std::collections::BTreeMap;
+
+use common::keep::KeptPath;
+use common::manifest::{runtime, service, variable_name};
+use serde_json::Value;
+
+use super::database::{self, Database};
+use super::{ComposeSettings, DetectedProject};
+
+/// The draft.
+#[derive(Debug)]
+pub(super) struct Draft {
+    pub(super) name: String,
+    /// The directory of the package, if programs expect a certain one.
+    pub(super) home: Option<String>,
+    /// The paths that persist, each with the file that it comes from.
+    pub(super) keep: Vec<(KeptPath, String)>,
+    /// The language for building, and for running unless a process has its own.
+    pub(super) language: Option<Language>,
+    /// The build commands.
+    pub(super) prepare: Vec<Command>,
+    /// Commands that run once before a version becomes current.
+    pub(super) release: Vec<Command>,
+    /// The processes.
+    pub(super) processes: Vec<Process>,
+    /// The databases.
+    pub(super) databases: Vec<Database>,
+    /// The Debian packages, each with the file that it comes from.
+    pub(super) apt: BTreeMap<String, String>,
+    /// The type whose program runs once before a version becomes current.
+    pub(super) release_type: Option<String>,
+    /// The settings that a compose file needs.
+    pub(super) settings: ComposeSettings,
+    /// True if a `Dockerfile` was carried over completely.
+    pub(super) is_translated: bool,
+    /// Variables for all processes.
+    pub(super) env: BTreeMap<String, String>,
+    /// Workers that must not run unless a process for requests is found too, and the reason why that is missing.
+    pub(super) waiting: Option<(Vec<Process>, String)>,
+    /// Why the project cannot be deployed as it is.
+    pub(super) refusal: Option<String>,
+    /// Notices about something that the application probably cannot run without.
+    warnings: Vec<String>,
+    notices: Vec<String>,
+}
+
+/// A runtime and its version.
+#[derive(Clone, Debug)]
+pub(super) struct Language {
+    pub(super) plugin: &'static str,
+    pub(super) version: String,
+    /// The file that it comes from.
+    pub(super) why: String,
+}
+
+/// A command for a shell.
+#[derive(Clone, Debug)]
+pub(super) struct Command {
+    pub(super) text: String,
+    /// The file that it comes from.
+    pub(super) why: String,
+}
+
+/// An instance type.
+#[derive(Clone, Debug)]
+pub(super) struct Process {
+    pub(super) name: String,
+    pub(super) program: Program,
+    /// The file that it comes from.
+    pub(super) why: String,
+    /// The number of instances; none if only `pm scale` sets it.
+    pub(super) quantity: Option<u32>,
+    /// True for processes that get no requests.
+    pub(super) is_worker: bool,
+    /// The language, if it is not the project's.
+    pub(super) language: Option<Language>,
+    /// Commands that run before each start.
+    pub(super) startup: Vec<Command>,
+    /// Variables for this process.
+    pub(super) env: BTreeMap<String, String>,
+    pub(super) crons: Vec<Cron>,
+    /// The signal that stops it, and the seconds until it is killed.
+    pub(super) stop: Option<(String, u32)>,
+    /// Other keys of the type.
+    pub(super) keys: Keys,
+}
+
+/// Keys of a manifest with their values.
+pub(super) type Keys = BTreeMap<&'static str, Value>;
+
+/// A command on a schedule.
+#[derive(Clone, Debug)]
+pub(super) struct Cron {
+    pub(super) runspec: String,
+    pub(super) command: String,
+    /// The file that it comes from.
+    pub(super) why: String,
+}
+
+/// The program of a process.
+#[derive(Clone, Debug)]
+pub(super) enum Program {
+    /// A command for a shell.
+    Shell(String),
+    /// No program: the files in this directory are served.
+    Files(String),
+    /// No program: PHP serves the pages in this directory.
+    Pages(String),
+    /// An image, with the parameters of its runtime.
+    Image(Keys),
+}
+
+/// The placeholder for the application's name in notices.
+const APP: &str = "APP";
+
+/// The instance type that gets the requests.
+pub(super) const WEB: &str = "web";
+
+impl Process {
+    /// A type with defaults for everything else.
+    pub(super) fn new(name: &str, program: Program, why: &str) -> Self {
+        Self {
+            name: label(name),
+            program,
+            why: why.to_owned(),
+            quantity: None,
+            is_worker: false,
+            language: None,
+            startup: Vec::new(),
+            env: BTreeMap::new(),
+            crons: Vec::new(),
+            stop: None,
+            keys: Keys::new(),
+        }
+    }
+
+    /// Adds a command that runs before each start.
+    pub(super) fn startup(&mut self, text: impl Into<String>, why: &str) {
+        self.startup.push(Command::new(text, why));
+    }
+}
+
+impl Command {
+    pub(super) fn new(text: impl Into<String>, why: &str) -> Self {
+        Self {
+            text: text.into(),
+            why: why.to_owned(),
+        }
+    }
+}
+
+impl Language {
+    pub(super) fn new(plugin: &'static str, version: impl Into<String>, why: &str) -> Self {
+        Self {
+            plugin,
+            version: version.into(),
+            why: why.to_owned(),
+        }
+    }
+
+    /// The newest version that a node has.
+    pub(super) fn latest(plugin: &'static str, why: &str) -> Self {
+        Self::new(plugin, runtime::LATEST, why)
+    }
+}
+
+impl Draft {
+    pub(super) fn new(name: &str) -> Self {
+        Self {
+            name: mended(name),
+            home: None,
+            keep: Vec::new(),
+            language: None,
+            prepare: Vec::new(),
+            release: Vec::new(),
+            processes: Vec::new(),
+            databases: Vec::new(),
+            apt: BTreeMap::new(),
+            release_type: None,
+            settings: ComposeSettings::default(),
+            is_translated: false,
+            env: BTreeMap::new(),
+            waiting: None,
+            refusal: None,
+            warnings: Vec::new(),
+            notices: Vec::new(),
+        }
+    }
+
+    /// Adds a notice about something that is not carried over, or must still be done. `APP` is replaced with the
+    /// application's name.
+    pub(super) fn notice(&mut self, text: impl Into<String>) {
+        let text = text.into();
+        if !self.notices.contains(&text) {
+            self.notices.push(text);
+        }
+    }
+
+    /// Adds a notice about something that the application probably cannot run without. These are printed first.
+    pub(super) fn warn(&mut self, text: String) {
+        if !self.warnings.contains(&text) {
+            self.warnings.push(text);
+        }
+    }
+
+    /// Ends the recognition with an error. The first one counts.
+    pub(super) fn refuse(&mut self, why: String) {
+        self.refusal.get_or_insert(why);
+    }
+
+    /// Makes the build stop with advice if the node lacks a program that is not a runtime.
+    pub(super) fn require(&mut self, program: &str, installation: &str, why: &str) {
+        let advice = format!("{program} is not installed on this node: it needs {installation}");
+        self.prepare(
+            format!("type -P {program} || {{ echo '{advice}' >&2; exit 1; }}"),
+            why,
+        );
+    }
+
+    /// Adds a build command.
+    pub(super) fn prepare(&mut self, text: impl Into<String>, why: &str) {
+        self.prepare.push(Command::new(text, why));
+    }
+
+    /// Keeps a path, unless it is outside of the application's directory.
+    pub(super) fn keep(&mut self, path: &str, why: &str) {
+        if let Ok(path) = KeptPath::try_from(path.to_owned())
+            && self.keep.iter().all(|(known, _)| !known.covers(&path))
+        {
+            self.keep.push((path, why.to_owned()));
+        }
+    }
+
+    /// Sets a variable for all processes.
+    pub(super) fn set(&mut self, name: &str, value: impl Into<String>) {
+        self.env.insert(name.to_owned(), value.into());
+    }
+
+    /// Adds the type that gets the requests, unless there is one.
+    pub(super) fn serve(&mut self, program: Program, why: &str) {
+        if self.processes.iter().all(|process| process.name != WEB) {
+            self.processes.push(Process::new(WEB, program, why));
+        }
+    }
+
+    /// True if no file has named a process so far.
+    pub(super) fn lacks_processes(&self) -> bool {
+        self.processes.is_empty()
+    }
+
+    /// Writes the manifest.
+    pub(super) fn finish(mut self) -> DetectedProject {
+        database::settle(&mut self);
+        let processes = self.processes.iter_mut().map(|process| &mut process.env);
+        let mut refused = Vec::new();
+        for env in processes.chain([&mut self.env]) {
+            // The platform sets these itself.
+            env.retain(|name, _| name != "PORT" && !name.starts_with("PM_"));
+            env.retain(|name, _| {
+                let is_kept = variable_name(name).is_ok();
+                refused.extend((!is_kept).then(|| name.clone()));
+                is_kept
+            });
+        }
+        for name in refused {
+            self.notice(format!(
+                "`{name}` is not a valid name for a variable, and is left out"
+            ));
+        }
+        let sleeping = self.processes.iter();
+        let sleeping = sleeping.filter(|process| {
+            process.is_worker
+                && process.quantity == Some(0)
+                && self.release_type.as_ref() != Some(&process.name)
+        });
+        let sleeping: Vec<String> = sleeping.map(|one| format!("{}=1", one.name)).collect();
+        if !sleeping.is_empty() {
+            self.notice(format!(
+                "the other processes do not run until you set their number: `pm scale APP {}`",
+                sleeping.join(" ")
+            ));
+        }
+        let notices = self.warnings.iter().chain(&self.notices);
+        DetectedProject {
+            reasons: self.reasons(),
+            notices: notices
+                .map(|notice| with_name(notice, &self.name))
+                .collect(),
+            manifest: super::write::manifest(&self),
+            settings: self.settings,
+        }
+    }
+
+    fn reasons(&self) -> Vec<String> {
+        let mut reasons = Vec::new();
+        if let Some(language) = &self.language {
+            let name = language.plugin.rsplit('.').next().unwrap_or_default();
+            reasons.push(format!(
+                "{}: {name}, version {}",
+                language.why, language.version
+            ));
+        }
+        for (name, why) in &self.apt {
+            reasons.push(format!(
+                "{why}: the Debian package `{}`",
+                name.trim_end_matches('?')
+            ));
+        }
+        for command in self.prepare.iter().chain(&self.release) {
+            reasons.push(format!("{}: `{}`", command.why, command.text));
+        }
+        for Process {
+            name, program, why, ..
+        } in &self.processes
+        {
+            reasons.push(match program {
+                Program::Shell(text) => format!("{why}: `{name}` runs `{text}`"),
+                Program::Files(root) => format!("{why}: the files in `{root}` are served"),
+                Program::Pages(root) => format!("{why}: PHP serves the pages in `{root}`"),
+                Program::Image(keys) => match keys.get("image").and_then(Value::as_str) {
+                    Some(image) => format!("{why}: `{name}` runs the image {image}"),
+                    None => format!("{why}: `{name}` is built with buildah"),
+                },
+            });
+        }
+        for Database {
+            name, plugin, why, ..
+        } in &self.databases
+        {
+            let title = service::database(plugin).map_or("", |database| database.title);
+            reasons.push(format!("{why}: `{name}` is a {title}"));
+        }
+        for (path, why) in &self.keep {
+            reasons.push(format!("{why}: the application stores data in `{path}`"));
+        }
+        reasons
+    }
+}
+
+/// Replaces the placeholder where it is a whole word, unlike in `APP_KEY`.
+fn with_name(notice: &str, name: &str) -> String {
+    let is_between = |one: char| !one.is_ascii_alphanumeric() && one != '_';
+    let pieces =
+        notice
+            .split_inclusive(is_between)
+            .map(|piece| match piece.trim_end_matches(is_between) {
+                APP => piece.replacen(APP, name, 1),
+                _ => piece.to_owned(),
+            });
+    pieces.collect()
+}
+
+/// Converts a name to one that is valid for an application.
+fn mended(name: &str) -> String {
+    let is_usual =
+        |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '.');
+    let name: String = name
+        .chars()
+        .map(|character| if is_usual(character) { character } else { '-' })
+        .collect();
+    match name.trim_matches(['-', '.']) {
+        "" => "application".to_owned(),
+        name => name.to_owned(),
+    }
+}
+
+/// Converts a name to one that is valid for an instance type, which is part of a hostname.
+pub(super) fn label(name: &str) -> String {
+    mended(&name.to_ascii_lowercase().replace('.', "-"))
+}

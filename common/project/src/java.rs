@@ -1,0 +1,88 @@
+//! Java: archives built by Maven or Gradle, or classes that need only the standard library.
+
+use common::manifest::runtime;
+
+use super::Source;
+use super::draft::{Draft, Program};
+use super::version::VersionSource;
+
+const VERSION: VersionSource = VersionSource {
+    plugin: runtime::JAVA,
+    names: &["java"],
+    files: &[".java-version"],
+    numbers: 1,
+};
+const GRADLE: [&str; 2] = ["build.gradle", "build.gradle.kts"];
+/// Heroku's file for the version of Java.
+const PROPERTIES: &str = "system.properties";
+
+/// Adds a Java project; returns false for other projects.
+pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
+    let gradle = GRADLE.iter().find(|file| source.has(file));
+    // Mobile applications have such files next to those of another language.
+    let is_alone = !source.has("package.json");
+    let main = source.paths.iter().filter(|_| is_alone).find(|path| {
+        path.ends_with(".java")
+            && (source.read)(path).is_some_and(|text| text.contains("void main("))
+    });
+    let (why, build, run) = if source.has("pom.xml") {
+        let maven = if source.has("mvnw") { "sh mvnw" } else { "mvn" };
+        let build = format!("{maven} --batch-mode --no-transfer-progress -DskipTests package");
+        (
+            "pom.xml",
+            build,
+            "java $JAVA_OPTS -Dserver.port=$PORT -jar target/*.jar".to_owned(),
+        )
+    } else if let Some(file) = gradle {
+        let gradle = if source.has("gradlew") {
+            "sh gradlew"
+        } else {
+            "gradle"
+        };
+        let is_spring = source
+            .text(file)
+            .is_some_and(|text| text.contains("springframework.boot"));
+        // Spring's build creates a second archive that cannot be run.
+        let task = if is_spring { "bootJar" } else { "assemble" };
+        let build = format!("{gradle} --no-daemon --console=plain {task}");
+        (
+            *file,
+            build,
+            "java $JAVA_OPTS -Dserver.port=$PORT -jar build/libs/*.jar".to_owned(),
+        )
+    } else if let Some(file) = main {
+        let build = "find . -name '*.java' -print0 | xargs -0 javac -d classes".to_owned();
+        let text = (source.read)(file).unwrap_or_default();
+        (
+            file.as_str(),
+            build,
+            format!("java $JAVA_OPTS -cp classes {}", class(file, &text)),
+        )
+    } else {
+        return false;
+    };
+    let asked = source.text(PROPERTIES).and_then(|text| {
+        let mut lines = text.lines();
+        let version = lines.find_map(|line| line.trim().strip_prefix("java.runtime.version"))?;
+        Some((
+            version.trim_start_matches(['=', ' ']).to_owned(),
+            PROPERTIES,
+        ))
+    });
+    draft.language = Some(VERSION.language(source, draft, asked, why));
+    draft.prepare(build, why);
+    draft.serve(Program::Shell(run), why);
+    true
+}
+
+/// The fully qualified name of the class in a file.
+fn class(path: &str, text: &str) -> String {
+    let file = path.rsplit('/').next().unwrap_or(path);
+    let name = file.strip_suffix(".java").unwrap_or(file);
+    let mut lines = text.lines();
+    let package = lines.find_map(|line| line.trim().strip_prefix("package ")?.strip_suffix(';'));
+    package.map_or_else(
+        || name.to_owned(),
+        |package| format!("{}.{name}", package.trim()),
+    )
+}

@@ -1,0 +1,400 @@
+//! Projects without a manifest: concludes from their files how to build and run them.
+//!
+//! ```text
+//! dotcloud.yml, thirty.ini ──────────────────┐
+//! Procfile, Dockerfile, fly.toml ─► processes ┤
+//! requirements.txt, go.mod …      ─► language ┴─► Draft ─► manifest.yml, with the reason behind each line
+//! ```
+//! Each platform and each language has its own file, and languages also have a line in `LANGUAGES`. Nothing is guessed
+//! silently: users see what decided, and what is not carried over. This crate is pure: it reads files through
+//! [`Source`].
+
+#![warn(
+    clippy::wildcard_enum_match_arm,
+    clippy::indexing_slicing,
+    clippy::arithmetic_side_effects
+)]
+
+mod app_json;
+mod apt;
+mod compose;
+mod crontab;
+mod database;
+mod deno;
+mod divio;
+mod docker;
+mod dotcloud;
+mod dotnet;
+mod draft;
+mod elixir;
+mod fly;
+mod go;
+mod ini;
+mod java;
+mod keep;
+mod node;
+mod php;
+mod procfile;
+mod python;
+mod ruby;
+mod rust;
+mod static_site;
+mod supervisord;
+mod thirty;
+mod version;
+mod write;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use common::api::runtimes::RuntimeView;
+use common::image::Ability;
+use common::manifest::runtime::IMAGE;
+use toml::de::{DeTable, DeValue};
+
+use draft::Draft;
+
+pub use compose::ComposeSettings;
+pub use write::without_suggestions;
+
+/// Files that indicate a language which can only be built with a manifest.
+const UNBUILT: [(&str, &str); 2] = [("build.sbt", "Scala"), ("project.clj", "Clojure")];
+/// Files that make a directory an application.
+const MARKS: [&str; 9] = [
+    "manifest.yml",
+    "Procfile",
+    "package.json",
+    "requirements.txt",
+    "pyproject.toml",
+    "Gemfile",
+    "composer.json",
+    "go.mod",
+    "Cargo.toml",
+];
+/// The most directories that a message names.
+const NAMED_MAX: usize = 5;
+
+/// Configuration files of other programs, and what to use instead.
+const UNREAD: [(&str, &str); 10] = [
+    ("nginx.conf", SITES),
+    ("httpd.conf", SITES),
+    ("vercel.json", SITES),
+    ("static.json", SITES),
+    ("project.toml", MANIFEST),
+    ("heroku.yml", MANIFEST),
+    ("render.yaml", MANIFEST),
+    ("railway.json", MANIFEST),
+    // For the developer's own machine. Divio uses the second name.
+    (
+        ".env",
+        "it is for your own machine; if production needs its variables, run `pm env import APP .env`",
+    ),
+    (
+        ".env-local",
+        "`pm env import APP .env-local` imports its variables as secrets",
+    ),
+];
+const SITES: &str = "use `_redirects` and `_headers` for the special rules of a site";
+const MANIFEST: &str = "`pm init` writes a manifest, where you can set the same";
+
+/// The languages in the order in which they are tried: a project with a Gemfile and a package.json is a Ruby
+/// application with assets.
+const LANGUAGES: [fn(&Source<'_>, &mut Draft) -> bool; 11] = [
+    static_site::add_hugo,
+    ruby::add,
+    python::add,
+    php::add,
+    go::add,
+    java::add,
+    node::add,
+    deno::add,
+    rust::add,
+    elixir::add,
+    dotnet::add,
+];
+
+/// The files of a project.
+pub struct Source<'a> {
+    /// The paths below its directory, with `/` between names. The first levels are sufficient.
+    pub paths: &'a BTreeSet<String>,
+    /// Reads a file; returns none if it is missing or not text.
+    pub read: &'a dyn Fn(&str) -> Option<String>,
+    /// True for a directory that is not empty, even if `paths` leaves it out.
+    pub has_entries: &'a dyn Fn(&str) -> bool,
+    /// The runtimes that the cluster has; empty if that is unknown.
+    pub runtimes: &'a [RuntimeView],
+    /// Parses the text of a `.env` file. An error completes "the file's …".
+    pub parse_variables: fn(&str) -> Result<BTreeMap<String, String>, String>,
+    /// The choice of files to build from.
+    pub approach: Approach,
+}
+
+/// The files that a project is built from. An application keeps being built as it was first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Approach {
+    /// Those that fit best: the application is new.
+    #[default]
+    Best,
+    /// Those of its language, in the machine's network.
+    Language,
+    /// Those of its language, with its own network if its port is fixed.
+    LanguageWithPort,
+    /// Its `Dockerfile`, if it has one.
+    Dockerfile,
+    /// Its compose file, if it has one.
+    Compose,
+}
+
+/// Shows only the number of paths.
+impl fmt::Debug for Source<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Source").field(&self.paths.len()).finish()
+    }
+}
+
+impl Source<'_> {
+    fn has(&self, path: &str) -> bool {
+        self.paths.contains(path)
+    }
+
+    /// True for a file, even in a hidden directory.
+    fn has_anywhere(&self, path: &str) -> bool {
+        self.has(path) || (self.read)(path).is_some()
+    }
+
+    /// True if the cluster has an ability, or if its runtimes are unknown.
+    fn can(&self, ability: Ability) -> bool {
+        self.runtimes.is_empty()
+            || self
+                .runtimes
+                .iter()
+                .any(|one| one.plugin == IMAGE && one.version == ability.version())
+    }
+
+    /// True if the cluster supports `directory` and `static`, which came with images, or if it is unknown.
+    fn is_recent(&self) -> bool {
+        self.runtimes.is_empty() || self.runtimes.iter().any(|one| one.plugin == IMAGE)
+    }
+
+    /// True if a program with a fixed port gets its own network.
+    fn may_fix_port(&self) -> bool {
+        self.approach != Approach::Language && self.can(Ability::Network)
+    }
+
+    /// The text of a file that may be missing.
+    fn text(&self, path: &str) -> Option<String> {
+        self.has(path).then(|| (self.read)(path)).flatten()
+    }
+}
+
+/// The conclusions about a project.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DetectedProject {
+    /// A manifest, with a comment for each reason.
+    pub manifest: String,
+    /// What was concluded from which file, one sentence each.
+    pub reasons: Vec<String>,
+    /// Parts of the project's files that the manifest lacks, with what to do instead.
+    pub notices: Vec<String>,
+    /// The settings that its compose file needs.
+    pub settings: ComposeSettings,
+}
+
+/// The project's files do not say how to run it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Unknown(String);
+
+/// Concludes how to build and run a project. `name` is the name for the application.
+///
+/// # Errors
+/// What was looked for.
+pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unknown> {
+    let (has_compose, has_dockerfile) = (
+        compose::FILES.iter().any(|file| source.has(file)),
+        source.has(docker::FILE),
+    );
+    let of_compose = || compose::draft(name, source).map(Draft::finish);
+    let of_divio = || divio::draft(name, source);
+    let of_dockerfile = || {
+        of_divio()
+            .unwrap_or_else(|| docker::image::draft(name, source))
+            .finish()
+    };
+    if source.approach == Approach::Compose && has_compose {
+        return of_compose();
+    }
+    let is_new_divio =
+        source.approach == Approach::Best && source.can(Ability::Buildah) && of_divio().is_some();
+    if source.approach == Approach::Dockerfile && has_dockerfile || is_new_divio {
+        return Ok(of_dockerfile());
+    }
+    let usual = of_language(name, source);
+    // The files of other platforms say how to run the project, so its containers are for development.
+    let of_platform = [procfile::FILE, thirty::FILE]
+        .iter()
+        .chain(&dotcloud::FILES)
+        .any(|file| source.has(file));
+    let is_open = !of_platform && source.approach == Approach::Best;
+    let has_language = LANGUAGES
+        .iter()
+        .any(|add| add(source, &mut Draft::new(name)));
+    let is_translated = usual.as_ref().is_ok_and(|draft| draft.is_translated);
+    if is_open && has_compose && !has_language && !is_translated && source.can(Ability::Images) {
+        return of_compose().or_else(|error| {
+            let mut draft = usual.map_err(|_| error.clone())?;
+            draft.warn(format!("{error}, so the project's other files are used"));
+            Ok(draft.finish())
+        });
+    }
+    // An image would lose the files that the language's build keeps.
+    let is_better = |draft: &Draft| {
+        source.can(Ability::Buildah)
+            && !is_translated
+            && (draft.keep.is_empty() || docker::image::has_volumes(source))
+    };
+    if is_open && has_dockerfile && usual.as_ref().map_or(true, is_better) {
+        return Ok(of_dockerfile());
+    }
+    usual.map(Draft::finish)
+}
+
+/// The manifest for an image of a registry, which listens on `port` if that is given.
+#[must_use]
+pub fn of_image(name: &str, reference: &str, port: Option<u16>) -> DetectedProject {
+    let mut draft = Draft::new(name);
+    let mut process = draft::Process::new(
+        draft::WEB,
+        draft::Program::Image([("image", reference.into())].into()),
+        "the command line",
+    );
+    process.keys.extend(port.map(|port| ("port", port.into())));
+    draft.processes.push(process);
+    draft.finish()
+}
+
+/// Concludes how to run a project on the system of the nodes.
+fn of_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
+    let mut draft = Draft::new(name);
+    let is_complete = if procfile::add(source, &mut draft) {
+        tell_others(source, &mut draft, procfile::FILE);
+        keep::add(source, &mut draft);
+        false
+    } else if let Some(file) = dotcloud::add(source, &mut draft)? {
+        tell_others(source, &mut draft, file);
+        true
+    } else if thirty::add(source, &mut draft)? {
+        tell_others(source, &mut draft, thirty::FILE);
+        true
+    } else {
+        let is_built = docker::add(source, &mut draft);
+        compose::add(source, &mut draft);
+        fly::add(source, &mut draft);
+        keep::add(source, &mut draft);
+        is_built
+    };
+    let is_known = is_complete || LANGUAGES.iter().any(|add| add(source, &mut draft));
+    let unbuilt = UNBUILT
+        .iter()
+        .find(|(file, _)| !is_known && source.has(file));
+    if let Some((file, language)) = unbuilt {
+        return Err(Unknown(format!(
+            "there is no manifest.yml, and according to {file}, this is {language}, which cannot be built without one"
+        )));
+    }
+    static_site::add_built(source, &mut draft);
+    if !is_known && draft.lacks_processes() {
+        static_site::add(source, &mut draft);
+        php::add_single_page(source, &mut draft);
+    }
+    if is_known && draft.lacks_processes() {
+        docker::add_command(source, &mut draft);
+    }
+    compose::add_waiting_workers(&mut draft);
+    if let Some(why) = draft.refusal {
+        return Err(Unknown(why));
+    }
+    app_json::add(source, &mut draft);
+    apt::add_aptfile(source, &mut draft);
+    for (file, instead) in UNREAD.iter().filter(|(file, _)| source.has(file)) {
+        draft.notice(format!("{file} is not read: {instead}"));
+    }
+    if source.has(".htaccess") {
+        draft.notice(format!(".htaccess is only used for access rules: {SITES}"));
+    }
+    if draft.processes.is_empty() {
+        return Err(without_processes(source, is_known));
+    }
+    check_names(&draft)?;
+    Ok(draft)
+}
+
+/// Refuses types whose names differed only in case or underscores.
+fn check_names(draft: &Draft) -> Result<(), Unknown> {
+    let mut types = draft.processes.iter().enumerate();
+    let equal = types.find_map(|(index, one)| {
+        let mut others = draft.processes.iter().take(index);
+        Some((others.find(|other| other.name == one.name)?, one))
+    });
+    equal.map_or(Ok(()), |(first, second)| Err(Unknown(format!("{} and {} would both be called `{}`, which becomes part of a hostname: rename one of them", first.why, second.why, first.name))))
+}
+
+/// The reason why nothing would run, with one next step.
+fn without_processes(source: &Source<'_>, is_known: bool) -> Unknown {
+    let marked = source.paths.iter().filter_map(|path| path.rsplit_once('/'));
+    let marked = marked
+        .filter(|(directory, file)| MARKS.contains(file) && directory.matches('/').count() < 2);
+    let directories: BTreeSet<&str> = marked.map(|(directory, _)| directory).collect();
+    let named: Vec<String> = directories
+        .iter()
+        .take(NAMED_MAX)
+        .map(|name| format!("`{name}`"))
+        .collect();
+    let why = if source
+        .paths
+        .iter()
+        .any(|path| path.eq_ignore_ascii_case("procfile"))
+        && !is_known
+    {
+        "the Procfile names no process, or is not spelled `Procfile`".to_owned()
+    } else if let Some((first, (last, others))) = directories.first().zip(named.split_last()) {
+        let subject = match others {
+            [] => format!("{last} looks like an application"),
+            _ => format!("{} and {last} look like applications", others.join(", ")),
+        };
+        format!(
+            "no file here says which program to run, but {subject}: run `pm deploy {}`",
+            common::launch::quoted(first)
+        )
+    } else if is_known {
+        "no file says which program to run: write a Procfile with a line such as `web: COMMAND`"
+            .to_owned()
+    } else {
+        "no Procfile, requirements.txt, package.json, index.html or similar file says what to run: write a Procfile with a line such as `web: COMMAND`".to_owned()
+    };
+    Unknown(why)
+}
+
+/// The text under these keys of a TOML file. Of an array, the first item counts.
+fn toml_text(file: &str, keys: &[&str]) -> Option<String> {
+    let root = DeValue::Table(DeTable::parse(file).ok()?.into_inner());
+    let value = keys.iter().try_fold(&root, |value, key| {
+        let first = value.as_array().and_then(|items| items.first());
+        Some(
+            first
+                .map_or(value, |item| item.get_ref())
+                .get(*key)?
+                .get_ref(),
+        )
+    })?;
+    value.as_str().map(str::to_owned)
+}
+
+/// A project with the files of several platforms has probably moved from one to another.
+fn tell_others(source: &Source<'_>, draft: &mut Draft, counts: &str) {
+    let all = dotcloud::FILES.iter().chain(&compose::FILES);
+    let all = all.chain(&[thirty::FILE, docker::FILE, fly::FILE]).copied();
+    for other in all.filter(|file| *file != counts && source.has(file)) {
+        draft.notice(format!("{other} is not read, because {counts} is used"));
+    }
+}

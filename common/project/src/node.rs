@@ -1,0 +1,376 @@
+//! Node.js: `package.json` determines what is installed, built and started.
+
+mod packages;
+
+use std::collections::BTreeSet;
+
+use common::launch::quoted;
+use common::manifest::runtime;
+use serde_json::Value;
+
+use self::packages::PackageManager;
+use super::draft::{Draft, Program};
+use super::version::VersionSource;
+use super::{Source, static_site};
+
+const FILE: &str = "package.json";
+const VERSION: VersionSource = VersionSource {
+    plugin: runtime::NODE,
+    names: &["nodejs", "node"],
+    files: &[".nvmrc", ".node-version"],
+    numbers: 1,
+};
+/// Tools that build a site: their output directory, and the directory for files whose names change with their content.
+const ONE_PAGE: [(&str, &str, &str); 6] = [
+    ("@sveltejs/adapter-static", "build", "_app/immutable"),
+    ("react-scripts", "build", "static"),
+    ("@vue/cli-service", "dist", ""),
+    ("@angular/cli", "dist", ""),
+    ("vite", "dist", "assets"),
+    ("parcel", "dist", ""),
+];
+/// Tools that build a page for each path: the same two directories, and the command if there is no script for it.
+const GENERATORS: [(&str, &str, &str, &str); 6] = [
+    ("astro", "dist", "_astro", "astro build"),
+    ("@11ty/eleventy", "_site", "", "eleventy"),
+    ("@docusaurus/core", "build", "assets", "docusaurus build"),
+    ("vitepress", ".vitepress/dist", "assets", "vitepress build"),
+    ("gatsby", "public", "static", "gatsby build"),
+    ("hexo", "public", "", "hexo generate"),
+];
+/// Tools that build a server.
+const SERVERS: [(&str, &str); 3] = [
+    ("@sveltejs/adapter-node", "node build"),
+    ("nuxt", "node .output/server/index.mjs"),
+    ("next", "next start"),
+];
+/// Commands that are only for development.
+const FOR_DEVELOPERS: [&str; 15] = [
+    "react-scripts start",
+    "vue-cli-service serve",
+    "ng serve",
+    "astro dev",
+    "vite",
+    "parcel",
+    "eleventy",
+    "@11ty/eleventy",
+    "docusaurus",
+    "vitepress",
+    "gatsby",
+    "hexo",
+    "next dev",
+    "nuxt dev",
+    "hugo",
+];
+/// The scripts that start the application if there is no `start`.
+const STARTS: [&str; 4] = ["start:prod", "prod", "serve", "server"];
+/// Programs that need development dependencies of other names, such as their package or types.
+const NEED_ALL: [&str; 8] = [
+    "tsc",
+    "ts-node",
+    "nest",
+    "babel-node",
+    "babel",
+    "sequelize",
+    "run-s",
+    "run-p",
+];
+
+/// Adds a Node.js project; returns false for other projects.
+pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
+    let package = match package(source) {
+        Some(Ok(package)) => package,
+        Some(Err(why)) => {
+            draft.refuse(why);
+            return true;
+        }
+        None => return add_program(source, draft),
+    };
+    let engine = package.pointer("/engines/node").and_then(Value::as_str);
+    let engine = engine.map(|range| (range.to_owned(), FILE));
+    draft.language = Some(VERSION.language(source, draft, engine, FILE));
+    draft.set("NODE_ENV", "production");
+    let manager = add_build(source, draft, &package);
+    if draft.lacks_processes() {
+        add_start(source, draft, &package);
+    }
+    add_cleanup(source, draft, (&package, &manager));
+    true
+}
+
+fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value) {
+    let is_for_production = |name: &&str| {
+        script(package, name).is_some_and(|command| {
+            let command = command.trim_start().trim_start_matches("npx ");
+            // `vite-node` is not `vite`.
+            let mut tools = FOR_DEVELOPERS
+                .iter()
+                .filter_map(|tool| command.strip_prefix(tool));
+            !tools.any(|rest| rest.is_empty() || rest.starts_with(' '))
+        })
+    };
+    let program = package.get("bin").and_then(|bin| {
+        bin.as_str()
+            .or_else(|| bin.as_object()?.values().next()?.as_str())
+    });
+    let entry = package.get("main").and_then(Value::as_str).into_iter();
+    let entry = entry
+        .chain(["server.js", "index.js", "app.js"])
+        .chain(program);
+    let entry = entry
+        .map(|path| path.trim_start_matches("./"))
+        .find(|path| source.has(path));
+    // Next.js can be part of the project's own server.
+    let mut servers = SERVERS
+        .iter()
+        .filter(|(tool, _)| *tool != "next" || !source.has("server.js"));
+    if is_for_production(&"start") {
+        draft.serve(Program::Shell("npm start".to_owned()), FILE);
+    } else if let Some((_, server)) = servers.find(|(tool, _)| uses(package, tool)) {
+        draft.serve(Program::Shell((*server).to_owned()), FILE);
+    } else if let Some(site) = built(source, package) {
+        add_site(draft, &site);
+    } else if let Some(path) = entry {
+        draft.serve(Program::Shell(format!("node {}", quoted(path))), path);
+    } else if let Some(name) = STARTS.into_iter().find(is_for_production)
+        && static_site::published(source).is_none()
+    {
+        draft.serve(Program::Shell(format!("npm run {name}")), FILE);
+    }
+}
+
+/// Removes the packages that only the build needs, and adds the package manager if the application calls it.
+fn add_cleanup(
+    source: &Source<'_>,
+    draft: &mut Draft,
+    (package, manager): (&Value, &PackageManager),
+) {
+    let commands = draft
+        .processes
+        .iter()
+        .filter_map(|process| match &process.program {
+            Program::Shell(command) => Some(command.as_str()),
+            Program::Image(_) | Program::Files(_) | Program::Pages(_) => None,
+        });
+    let commands: Vec<&str> = commands
+        .chain(draft.release.iter().map(|command| command.text.as_str()))
+        .collect();
+    if commands.is_empty() {
+        if !draft.lacks_processes() {
+            draft.prepare("rm -rf node_modules", FILE);
+        }
+        return;
+    }
+    let called = words_of(package, commands);
+    let for_development = package.get("devDependencies").and_then(Value::as_object);
+    let names: Vec<&String> = for_development
+        .into_iter()
+        .flat_map(|all| all.keys())
+        .collect();
+    // Next.js compiles this file at each start.
+    let are_needed = names
+        .iter()
+        .map(|name| name.as_str())
+        .chain(NEED_ALL)
+        .any(|name| called.contains(name))
+        || source.has("next.config.ts");
+    if let Some(prune) = manager.prune().filter(|_| !names.is_empty() && !are_needed) {
+        draft.prepare(prune, FILE);
+    }
+    if let Some(tool) = manager
+        .package
+        .as_ref()
+        .filter(|_| called.contains(manager.name))
+    {
+        let name = manager.name;
+        let link = format!(
+            "mkdir -p node_modules/.bin && ln -sf ../../.{name}/node_modules/.bin/{name} node_modules/.bin"
+        );
+        draft.prepare(
+            format!("npm install --prefix .{name} {tool} && {link}"),
+            FILE,
+        );
+    }
+}
+
+/// The words of these commands, and of the scripts that they may run.
+fn words_of<'a>(package: &'a Value, mut commands: Vec<&'a str>) -> BTreeSet<String> {
+    let mut words = BTreeSet::new();
+    while let Some(command) = commands.pop() {
+        for word in command.split(|one: char| one.is_whitespace() || "&;|='\"/".contains(one)) {
+            if words.insert(word.to_owned()) {
+                commands.extend(
+                    ["", "pre", "post"]
+                        .iter()
+                        .filter_map(|before| script(package, &format!("{before}{word}"))),
+                );
+            }
+        }
+    }
+    words
+}
+
+/// A program without packages.
+fn add_program(source: &Source<'_>, draft: &mut Draft) -> bool {
+    const PROGRAM: &str = "server.js";
+    if !source.has(PROGRAM) {
+        return false;
+    }
+    draft.language = Some(VERSION.language(source, draft, None, PROGRAM));
+    draft.serve(Program::Shell(format!("node {PROGRAM}")), PROGRAM);
+    true
+}
+
+/// A site that the build creates.
+struct Site {
+    /// The directory of the site.
+    root: String,
+    /// Its subdirectory for files whose names change with their content.
+    assets: &'static str,
+    /// True for a single page that interprets paths itself.
+    is_one_page: bool,
+    /// The command that builds it, if there is no script for that.
+    build: Option<String>,
+}
+
+fn add_site(draft: &mut Draft, site: &Site) {
+    let Site { root, assets, .. } = site;
+    if let Some(build) = &site.build {
+        draft.prepare(build, FILE);
+    }
+    if site.is_one_page {
+        let rule =
+            format!("[ -e {root}/_redirects ] || echo '/* /index.html 200' > {root}/_redirects");
+        draft.prepare(rule, FILE);
+    }
+    if !assets.is_empty() {
+        let rule = format!(
+            "[ -e {root}/_headers ] || printf '/{assets}/*\\n  Cache-Control: public, max-age=31536000, immutable\\n' > {root}/_headers"
+        );
+        draft.prepare(rule, FILE);
+    }
+    draft.serve(Program::Files(root.clone()), FILE);
+}
+
+/// Adds the build of a project whose server uses another language.
+pub(super) fn add_assets(source: &Source<'_>, draft: &mut Draft) {
+    match package(source) {
+        Some(Ok(package)) if script(&package, "build").is_some() => {
+            add_build(source, draft, &package);
+        }
+        Some(Err(why)) => draft.notice(format!("{why}, so the file is left out")),
+        Some(Ok(_)) | None => {}
+    }
+}
+
+/// Installs the packages of a project that another tool builds.
+pub(super) fn add_packages(source: &Source<'_>, draft: &mut Draft) {
+    if let Some(Ok(package)) = package(source) {
+        draft.prepare(PackageManager::of(source, &package).install(false), FILE);
+    }
+}
+
+fn package(source: &Source<'_>) -> Option<Result<Value, String>> {
+    let package = serde_json::from_str(&source.text(FILE)?);
+    Some(
+        package
+            .map_err(|error| format!("{FILE}:{}: this is not valid JSON: {error}", error.line())),
+    )
+}
+
+fn script<'a>(package: &'a Value, name: &str) -> Option<&'a str> {
+    package.get("scripts")?.get(name)?.as_str()
+}
+
+fn add_build(source: &Source<'_>, draft: &mut Draft, package: &Value) -> PackageManager {
+    let manager = PackageManager::of(source, package);
+    if script(package, "heroku-prebuild").is_some() {
+        draft.prepare("npm run heroku-prebuild", FILE);
+    }
+    let has_workspaces = package.get("workspaces").is_some() || source.has("pnpm-workspace.yaml");
+    draft.prepare(
+        manager.install(has_workspaces),
+        manager.lock.unwrap_or(FILE),
+    );
+    // On Heroku too, one replaces the other.
+    let build = ["heroku-postbuild", "build"];
+    if let Some(name) = build.iter().find(|name| script(package, name).is_some()) {
+        draft.prepare(manager.command(&format!("run {name}")), FILE);
+    }
+    manager
+}
+
+fn uses(package: &Value, name: &str) -> bool {
+    let mut kinds = ["dependencies", "devDependencies"].iter();
+    kinds.any(|kind| package.get(kind).is_some_and(|all| all.get(name).is_some()))
+}
+
+/// The site that the build creates, if it creates one.
+fn built(source: &Source<'_>, package: &Value) -> Option<Site> {
+    let published = static_site::published(source);
+    let one_page = ONE_PAGE.iter().find(|(tool, _, _)| uses(package, tool));
+    let has_program = package
+        .get("main")
+        .and_then(Value::as_str)
+        .is_some_and(|main| source.has(main))
+        || source.has("server.js");
+    // A generator may be there only for the project's documentation.
+    let is_main_tool = |command: &str| {
+        let program = command.split(' ').next().unwrap_or_default();
+        script(package, "build").is_some_and(|build| build.contains(program))
+            || (one_page.is_none() && !has_program)
+    };
+    if let Some((tool, root, assets, build)) = GENERATORS
+        .iter()
+        .find(|(tool, .., build)| uses(package, tool) && is_main_tool(build))
+    {
+        // VitePress is often in a directory, which its command names.
+        let scripts = ["build", "docs:build"]
+            .into_iter()
+            .filter_map(|name| script(package, name));
+        let mut named = scripts
+            .filter_map(|command| command.split_once("vitepress build ")?.1.split(' ').next());
+        let directory = named
+            .next()
+            .filter(|name| *tool == "vitepress" && !name.starts_with('-'));
+        let directory = directory
+            .map(|name| format!("{}/", name.trim_end_matches('/')))
+            .unwrap_or_default();
+        return Some(Site {
+            root: published.unwrap_or_else(|| format!("{directory}{root}")),
+            assets,
+            is_one_page: false,
+            build: script(package, "build")
+                .is_none()
+                .then(|| format!("npx {build} {directory}").trim_end().to_owned()),
+        });
+    }
+    let (_, root, assets) = one_page?;
+    let angular = || angular_root(&source.text("angular.json")?);
+    Some(Site {
+        root: published
+            .or_else(angular)
+            .unwrap_or_else(|| (*root).to_owned()),
+        assets,
+        is_one_page: true,
+        build: None,
+    })
+}
+
+/// Angular's configuration names the output directory of its first project.
+fn angular_root(text: &str) -> Option<String> {
+    let workspace: Value = serde_json::from_str(text).ok()?;
+    let (name, project) = workspace.get("projects")?.as_object()?.iter().next()?;
+    let build = project.get("architect")?.get("build")?;
+    let path = build
+        .get("options")
+        .and_then(|options| options.get("outputPath"));
+    let path = path.and_then(|path| path.as_str().or_else(|| path.get("base")?.as_str()));
+    let path = path.map_or_else(|| format!("dist/{name}"), str::to_owned);
+    let has_server = build.get("builder")?.as_str()?.ends_with(":application");
+    Some(if has_server {
+        format!("{path}/browser")
+    } else {
+        path
+    })
+}

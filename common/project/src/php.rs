@@ -1,0 +1,189 @@
+//! PHP: Composer's packages, and the directory with the public pages.
+
+mod wordpress;
+
+use common::manifest::runtime;
+use serde_json::Value;
+
+use super::Source;
+use super::draft::{Draft, Program};
+use super::node;
+use super::version::VersionSource;
+
+const FILE: &str = "composer.json";
+const VERSION: VersionSource = VersionSource {
+    plugin: runtime::PHP,
+    names: &["php"],
+    files: &[".php-version"],
+    numbers: 2,
+};
+/// The public directories of frameworks, the most specific first.
+const ROOTS: [(&str, &str); 6] = [
+    ("public/index.php", "public"),
+    ("web/index.php", "web"),
+    ("webroot/index.php", "webroot"),
+    ("htdocs/index.php", "htdocs"),
+    // FreshRSS.
+    ("p/i/index.php", "p"),
+    ("index.php", "."),
+];
+
+/// The most files of a project whose only page is its program: room for a licence and a style sheet.
+const SINGLE_PAGE_FILES_MAX: usize = 3;
+
+/// Debian's packages that have other names than their extensions.
+const PACKAGES: [(&str, &[&str]); 4] = [
+    ("sqlite3", &["pdo_sqlite"]),
+    ("mysql", &["pdo_mysql", "mysqli", "mysqlnd"]),
+    ("pgsql", &["pdo_pgsql"]),
+    (
+        "xml",
+        &["dom", "simplexml", "xmlreader", "xmlwriter", "xsl"],
+    ),
+];
+
+/// Adds a PHP project; returns false for other projects.
+pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
+    let root = root(source);
+    if !source.has(FILE) && root.is_none() {
+        return false;
+    }
+    let why = root.map_or(FILE, |(file, _)| file);
+    let composer = source.text(FILE).map(|text| serde_json::from_str(&text));
+    let composer: Value = match composer {
+        Some(Ok(composer)) => composer,
+        Some(Err(error)) => {
+            draft.notice(format!("{FILE} is not valid JSON, and is ignored: {error}"));
+            Value::Null
+        }
+        None => Value::Null,
+    };
+    let range = |keys: [&str; 3]| {
+        let parent = composer.get(keys[0])?;
+        let parent = if keys[1].is_empty() {
+            parent
+        } else {
+            parent.get(keys[1])?
+        };
+        parent.get(keys[2])?.as_str().map(str::to_owned)
+    };
+    // The packages were chosen for this version. Without it, any that the project allows will do.
+    let platform = range(["config", "platform", "php"]).filter(|_| !source.runtimes.is_empty());
+    let allowed = range(["require", "", "php"])
+        .or_else(|| Some(format!("^{}", range(["config", "platform", "php"])?)));
+    let range = platform
+        .into_iter()
+        .chain(allowed)
+        .map(|range| (range, FILE));
+    draft.language = Some(VERSION.language(source, draft, range, why));
+    check_extensions(source, draft, &composer);
+    // With committed packages, nodes need no Composer.
+    let is_ignored = source.text(".gitignore").is_some_and(|text| {
+        text.lines()
+            .any(|line| line.trim().trim_matches(['/', '*']) == "vendor")
+    });
+    let has_packages =
+        !is_ignored && (source.read)("vendor/autoload.php").is_some() && !source.has(".pmignore");
+    if composer.get("require").is_some() && has_packages {
+        // Without these lists, Composer would replace all packages.
+        draft.prepare("[ ! -e composer.lock ] || [ ! -e vendor/composer/installed.json ] || ! type -P composer || composer install --no-dev --no-interaction --no-progress --optimize-autoloader", "vendor/autoload.php");
+    } else if composer.get("require").is_some() {
+        draft.require("composer", "apt install composer", FILE);
+        let install = "composer install --no-dev --no-interaction --no-progress --no-scripts";
+        let install = match source.has("composer.lock") {
+            true => format!("cached vendor composer.lock {FILE} -- {install}"),
+            false => install.to_owned(),
+        };
+        draft.prepare(install, FILE);
+        // The project's own classes can change without the lock file.
+        draft.prepare("composer dump-autoload --no-dev --optimize", FILE);
+        if composer
+            .get("scripts")
+            .is_some_and(|all| all.get("post-install-cmd").is_some())
+        {
+            draft.prepare("composer run-script --no-dev post-install-cmd", FILE);
+        }
+    }
+    node::add_assets(source, draft);
+    if let Some((file, root)) = root {
+        draft.serve(Program::Pages(root.to_owned()), file);
+    }
+    wordpress::add(source, draft);
+    true
+}
+
+/// Adds a project that consists of one page, such as Adminer.
+pub(super) fn add_single_page(source: &Source<'_>, draft: &mut Draft) {
+    let mut pages = source.paths.iter().filter(|path| {
+        path.rsplit_once('.')
+            .is_some_and(|(_, ending)| ending == "php")
+    });
+    let is_all = |page: &String| source.paths.len() <= SINGLE_PAGE_FILES_MAX && !page.contains('/');
+    let (Some(page), None) = (
+        pages
+            .next()
+            .filter(|page| is_all(page) && draft.lacks_processes()),
+        pages.next(),
+    ) else {
+        return;
+    };
+    draft.language = Some(VERSION.language(source, draft, None, page));
+    draft.prepare(
+        format!("cp -- {} index.php", common::launch::quoted(page)),
+        page,
+    );
+    draft.serve(Program::Pages(".".to_owned()), page);
+}
+
+/// Makes the build stop at once if PHP lacks extensions, and name their packages on Debian and Ubuntu.
+fn check_extensions(source: &Source<'_>, draft: &mut Draft, composer: &Value) {
+    let lock = source.text("composer.lock").unwrap_or_default();
+    let required = composer
+        .get("require")
+        .and_then(Value::as_object)
+        .into_iter()
+        .flat_map(|all| all.keys());
+    let names = required
+        .filter_map(|name| name.strip_prefix("ext-"))
+        .chain(wordpress::extension(source))
+        .filter(|name| {
+            let is_replaced = lock.contains(&format!("polyfill-{name}"))
+                || composer
+                    .pointer(&format!("/config/platform/ext-{name}"))
+                    .is_some();
+            !is_replaced
+                && name
+                    .chars()
+                    .all(|one| one.is_ascii_alphanumeric() || one == '_')
+        });
+    let pairs = names.map(|name| {
+        let name = name.to_ascii_lowercase();
+        let package = PACKAGES
+            .iter()
+            .find(|(_, extensions)| extensions.contains(&&*name));
+        format!(
+            "{name}:php-{}",
+            package.map_or(&*name, |(package, _)| package)
+        )
+    });
+    let pairs = pairs.collect::<Vec<_>>().join(" ");
+    if !pairs.is_empty() {
+        let find = format!(
+            "for one in {pairs}; do php -m | grep -ix ${{one%:*}} >/dev/null || echo ${{one#*:}}; done | sort -u"
+        );
+        let advice = "echo 'PHP lacks extensions on this node: it needs apt install' $missing >&2";
+        draft.prepare(
+            format!("missing=$({find}); [ -z \"$missing\" ] || {{ {advice}; exit 1; }}"),
+            if source.has(FILE) {
+                FILE
+            } else {
+                wordpress::SAMPLE
+            },
+        );
+    }
+}
+
+/// The directory with the public pages, and the page that identifies it.
+pub(super) fn root(source: &Source<'_>) -> Option<(&'static str, &'static str)> {
+    ROOTS.iter().copied().find(|(page, _)| source.has(page))
+}

@@ -1,0 +1,184 @@
+//! Python: packages installed by pip or uv in a virtual environment, and the web server for the framework.
+
+mod server;
+
+use common::launch::quoted;
+use common::manifest::runtime;
+
+use super::Source;
+use super::draft::{Command, Draft, Program};
+use super::version::VersionSource;
+
+const VERSION: VersionSource = VersionSource {
+    plugin: runtime::PYTHON,
+    names: &["python"],
+    files: &[".python-version", "runtime.txt"],
+    numbers: 2,
+};
+/// Files that only Python projects have, and the commands that install their packages.
+const PACKAGES: [(&str, &str); 6] = [
+    (
+        "uv.lock",
+        ".venv/bin/pip install uv && .venv/bin/uv sync --frozen --no-dev",
+    ),
+    (
+        "requirements.txt",
+        ".venv/bin/pip install -r requirements.txt",
+    ),
+    (
+        "Pipfile.lock",
+        "python -m venv /tmp/pipenv && /tmp/pipenv/bin/pip install pipenv && VIRTUAL_ENV=$PWD/.venv /tmp/pipenv/bin/pipenv sync",
+    ),
+    (
+        "poetry.lock",
+        "python -m venv /tmp/poetry && /tmp/poetry/bin/pip install poetry && VIRTUAL_ENV=$PWD/.venv /tmp/poetry/bin/poetry install --only main --no-root",
+    ),
+    ("pyproject.toml", ".venv/bin/pip install ."),
+    ("setup.py", ".venv/bin/pip install ."),
+];
+
+/// Adds a Python project; returns false for other projects.
+pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
+    let packages = PACKAGES.iter().find(|(file, _)| source.has(file));
+    let is_python = packages.is_some() || source.has("manage.py") || source.has(".python-version");
+    if !is_python {
+        return false;
+    }
+    let why = packages.map_or("manage.py", |(file, _)| file);
+    let project = source
+        .text("pyproject.toml")
+        .and_then(|text| required(&text));
+    let project = project.map(|range| (range, "pyproject.toml"));
+    draft.language = Some(VERSION.language(source, draft, project, why));
+    draft.set("PYTHONUNBUFFERED", "1");
+    let server = draft
+        .lacks_processes()
+        .then(|| server::find(source))
+        .flatten();
+    if source.has("bin/pre_compile") {
+        draft.prepare("bash bin/pre_compile", "bin/pre_compile");
+    }
+    if let Some((file, install)) = packages {
+        let missing = server.as_ref().map_or("", |server| server.package);
+        let mut commands = format!("python -m venv .venv && {install}");
+        if !missing.is_empty() && !names_package(source, missing) {
+            commands = format!("{commands} && .venv/bin/pip install {missing}");
+        }
+        draft.prepare(kept(source, file, &commands), file);
+    }
+    if packages.is_some() {
+        // Some server configurations contain it.
+        draft.set("VIRTUAL_ENV", "/app/.venv");
+    }
+    if source.has("manage.py") && draft.lacks_processes() && draft.release.is_empty() {
+        let migrate = "python manage.py migrate --noinput";
+        draft.release.push(Command::new(migrate, "manage.py"));
+    }
+    if let Some(path) = settings_with(source, "\"DYNO\"") {
+        draft.notice(format!(
+            "{path} checks `DYNO`, which only Heroku sets: for the same behavior as there, such as redirects to HTTPS, run `pm env set APP DYNO=web.1`"
+        ));
+    }
+    if let Some(path) = settings_with(source, "DB_HOST")
+        && settings_with(source, "DATABASE_URL").is_none()
+        && draft
+            .databases
+            .iter()
+            .all(|database| !database.env.contains_key("DB_HOST"))
+    {
+        draft.notice(format!(
+            "{path} reads DB_HOST, not DATABASE_URL: to use a database of the cluster, run `pm init`, and give its service `env: {{DB_HOST: \"{{hostname}}\", …}}`"
+        ));
+    }
+    if source.has("manage.py") && settings_with(source, "STATIC_ROOT").is_some() {
+        draft.prepare("python manage.py collectstatic --noinput", "manage.py");
+    }
+    if let Some(path) = settings_with(source, "COMPRESS_OFFLINE = True")
+        .filter(|_| source.has("manage.py") && !source.has("bin/post_compile"))
+    {
+        // These may be settings that production does not use.
+        draft.prepare("python manage.py compress --force || echo 'could not compress: pages that need that will fail'", path);
+    }
+    if source.has("bin/post_compile") {
+        draft.prepare("bash bin/post_compile", "bin/post_compile");
+    }
+    if let Some(server) = server {
+        draft.serve(Program::Shell(server.command), &server.why);
+    }
+    true
+}
+
+/// The commands that install packages. They run only when the files change, or every time if the project itself is a
+/// package.
+fn kept(source: &Source<'_>, file: &str, commands: &str) -> String {
+    let text = source.text(file).unwrap_or_default();
+    let mut lines = text.lines().map(str::trim_start);
+    let is_own = ["pyproject.toml", "setup.py"].contains(&file)
+        || lines.any(|line| line.starts_with("-e") || line.starts_with('.'));
+    if is_own {
+        return commands.to_owned();
+    }
+    let mut files = Vec::new();
+    let mut unread = vec![file.to_owned()];
+    // Requirements files can include others.
+    while let Some(file) = unread.pop() {
+        let text = source.text(&file).unwrap_or_default();
+        let above = file
+            .rsplit_once('/')
+            .map_or("", |(above, _)| above)
+            .to_owned();
+        files.push(file);
+        for line in text.lines() {
+            let options = ["-r", "-c", "--requirement", "--constraint"];
+            let mut options = options.iter();
+            let other = options.find_map(|option| line.trim().strip_prefix(option));
+            let other = other.map(|other| other.trim_start_matches(['=', ' ']).trim());
+            let other = other.map(|other| {
+                format!("{above}/{other}")
+                    .trim_start_matches('/')
+                    .to_owned()
+            });
+            unread.extend(other.filter(|other| source.has(other) && !files.contains(other)));
+        }
+    }
+    let files: Vec<String> = files.iter().map(|file| quoted(file)).collect();
+    format!("cached .venv {} -- bash -c '{commands}'", files.join(" "))
+}
+
+/// The version of Python that a project asks for.
+fn required(project: &str) -> Option<String> {
+    let mut lines = project.lines();
+    let range = lines.find_map(|line| {
+        let (name, value) = line.split_once('=')?;
+        ["requires-python", "python"]
+            .contains(&name.trim())
+            .then_some(value)
+    })?;
+    Some(
+        range
+            .split('#')
+            .next()?
+            .trim()
+            .trim_matches(['"', '\''])
+            .to_owned(),
+    )
+}
+
+/// The Django settings file that contains this text outside comments.
+pub(super) fn settings_with<'a>(source: &Source<'a>, wanted: &str) -> Option<&'a str> {
+    let mut settings = source
+        .paths
+        .iter()
+        .filter(|path| path.contains("settings") && path.ends_with(".py"));
+    let found = settings.find(|path| {
+        let text = (source.read)(path).unwrap_or_default();
+        let mut lines = text.lines().map(str::trim_start);
+        lines.any(|line| !line.starts_with('#') && line.contains(wanted))
+    });
+    found.map(String::as_str)
+}
+
+fn names_package(source: &Source<'_>, name: &str) -> bool {
+    let mut files = PACKAGES.iter().filter_map(|(file, _)| source.text(file));
+    files.any(|text| text.to_ascii_lowercase().contains(name))
+}

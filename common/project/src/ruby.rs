@@ -1,0 +1,87 @@
+//! Ruby: Bundler's gems, and Rack or Rails.
+
+use common::manifest::runtime;
+
+use super::Source;
+use super::draft::{Draft, Program};
+use super::node;
+use super::version::VersionSource;
+
+const FILE: &str = "Gemfile";
+const VERSION: VersionSource = VersionSource {
+    plugin: runtime::RUBY,
+    names: &["ruby"],
+    files: &[".ruby-version"],
+    numbers: 2,
+};
+
+/// Files that may be a Sinatra program, which has its own server.
+const PROGRAMS: [&str; 4] = ["app.rb", "main.rb", "server.rb", "web.rb"];
+const ENV: [(&str, &str); 6] = [
+    ("RACK_ENV", "production"),
+    ("RAILS_ENV", "production"),
+    ("RAILS_LOG_TO_STDOUT", "1"),
+    ("RAILS_SERVE_STATIC_FILES", "1"),
+    ("BUNDLE_PATH", "vendor/bundle"),
+    ("BUNDLE_WITHOUT", "development:test"),
+];
+
+/// Adds a Ruby project; returns false for other projects.
+pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
+    let gems = source.text(FILE);
+    let program = PROGRAMS.iter().find(|file| {
+        let text = source.text(file).unwrap_or_default();
+        text.lines().any(|line| {
+            line.trim().starts_with("require 'sinatra")
+                || line.trim().starts_with("require \"sinatra")
+        })
+    });
+    let Some(why) = gems.as_ref().map(|_| FILE).or_else(|| program.copied()) else {
+        return false;
+    };
+    let asked = gems.as_ref().and_then(|gems| {
+        let mut lines = gems.lines();
+        lines.find_map(|line| {
+            let version = line.trim().strip_prefix("ruby ")?.trim();
+            // `ruby file: ".ruby-version"` refers to that file.
+            let is_version = version.contains(|one: char| one.is_ascii_digit());
+            is_version.then(|| (version.trim_matches(['"', '\'']).to_owned(), FILE))
+        })
+    });
+    draft.language = Some(VERSION.language(source, draft, asked, why));
+    for (name, value) in ENV {
+        draft.set(name, value);
+    }
+    let is_rails = source.has("bin/rails");
+    let bundle = if gems.is_some() { "bundle exec " } else { "" };
+    if gems.is_some() {
+        let install = match source.has("Gemfile.lock") {
+            true => "cached vendor/bundle Gemfile.lock Gemfile -- bundle install",
+            false => "bundle install",
+        };
+        draft.prepare(install, FILE);
+        node::add_assets(source, draft);
+    }
+    if is_rails
+        && source
+            .paths
+            .iter()
+            .any(|path| path.starts_with("app/assets/"))
+    {
+        let command = "SECRET_KEY_BASE_DUMMY=1 bundle exec rails assets:precompile";
+        draft.prepare(command, "app/assets");
+    }
+    if draft.lacks_processes() {
+        let (command, why) = if is_rails {
+            ("rails server -b 0.0.0.0 -p $PORT".to_owned(), "bin/rails")
+        } else if source.has("config.ru") {
+            ("rackup --host 0.0.0.0 --port $PORT".to_owned(), "config.ru")
+        } else if let Some(program) = program {
+            (format!("ruby {program} -o 0.0.0.0 -p $PORT"), *program)
+        } else {
+            return true;
+        };
+        draft.serve(Program::Shell(format!("{bundle}{command}")), why);
+    }
+    true
+}

@@ -1,0 +1,278 @@
+//! The language version that a project asks for: in its own file, in the files of `asdf` and `mise`, or as a range.
+
+mod range;
+
+use std::collections::BTreeSet;
+
+use common::fetched_language::FetchableLanguage;
+use common::manifest::runtime;
+
+use self::range::Tilde;
+use super::Source;
+use super::draft::{Draft, Language};
+
+/// Where to look for a language's version, in addition to the files that all languages share.
+pub(super) struct VersionSource {
+    /// The runtime.
+    pub(super) plugin: &'static str,
+    /// The name that `asdf` and `mise` use.
+    pub(super) names: &'static [&'static str],
+    /// Files that contain only the version.
+    pub(super) files: &'static [&'static str],
+    /// How many numbers of a version matter: 2 for `3.11.4`.
+    pub(super) numbers: usize,
+}
+
+impl VersionSource {
+    /// The runtime, in the version that a file names. Otherwise in that of `range`, or the newest one.
+    pub(super) fn language<'a>(
+        &self,
+        source: &Source<'_>,
+        draft: &mut Draft,
+        range: impl IntoIterator<Item = (String, &'a str)>,
+        why: &str,
+    ) -> Language {
+        let files = self.files.iter().filter_map(|file| {
+            let text = source.text(file)?;
+            let mut lines = text.lines().map(str::trim);
+            let asked = lines.find(|line| !line.is_empty() && !line.starts_with('#'))?;
+            Some((asked.to_owned(), *file))
+        });
+        let tools = TOOLS.iter().filter_map(|file| {
+            let text = source.text(file)?;
+            let mut lines = text.lines();
+            Some((lines.find_map(|line| self.in_line(line))?, *file))
+        });
+        // Java 8 was called 1.8.
+        let wishes = files
+            .chain(tools)
+            .chain(range)
+            .map(|(asked, file)| match self.plugin {
+                runtime::JAVA => (asked.strip_prefix("1.").unwrap_or(&asked).to_owned(), file),
+                _ => (asked, file),
+            });
+        let wishes: Vec<(String, &str)> = wishes.collect();
+        if !source.runtimes.is_empty() {
+            return self.among_offered(source, draft, (&wishes, why));
+        }
+        let Some((asked, file)) = wishes.into_iter().next() else {
+            return Language::latest(self.plugin, why);
+        };
+        if let Some(version) = single(&asked, self.numbers) {
+            return Language::new(self.plugin, version, file);
+        }
+        if !is_any(&asked) {
+            draft.notice(format!(
+                "{file} asks for `{asked}`, which is not a single version, so this manifest says `latest`. Without a manifest, `pm deploy` chooses among the cluster's versions"
+            ));
+        }
+        Language::latest(self.plugin, file)
+    }
+
+    /// The first of the `wishes` that the cluster can fulfill. If there is none, the project is refused.
+    fn among_offered(
+        &self,
+        source: &Source<'_>,
+        draft: &mut Draft,
+        (wishes, why): (&[(String, &str)], &str),
+    ) -> Language {
+        let offered = source
+            .runtimes
+            .iter()
+            .filter(|runtime| runtime.plugin == self.plugin);
+        let offered: BTreeSet<Vec<u32>> = offered
+            .map(|runtime| range::numbers(&runtime.version))
+            .collect();
+        // The list also has every abbreviation.
+        let is_complete = |one: &&Vec<u32>| {
+            !offered
+                .iter()
+                .any(|other| other.starts_with(one) && other != *one)
+        };
+        let installed: Vec<&Vec<u32>> = offered.iter().rev().filter(is_complete).collect();
+        let has = installed
+            .iter()
+            .map(|version| dotted(version))
+            .collect::<Vec<_>>()
+            .join(", ");
+        let name = self.plugin.rsplit('.').next().unwrap_or_default();
+        let Some((first, first_file)) = wishes.first() else {
+            return Language::latest(self.plugin, why);
+        };
+        for (asked, file) in wishes {
+            if let Some(version) = self.best(asked, &installed) {
+                if asked != first {
+                    draft.notice(format!("{first_file} asks for {name} {first}, which no node has; {file} allows {version}"));
+                }
+                return Language::new(self.plugin, version, file);
+            }
+        }
+        if let Some(version) = self.fetchable(source, first) {
+            return Language::new(self.plugin, version, first_file);
+        }
+        let wanted = single(first, self.numbers).unwrap_or_else(|| runtime::LATEST.to_owned());
+        let has = if has.is_empty() { "none" } else { &has };
+        draft.refuse(format!(
+            "{first_file} asks for {name} `{first}`, but the nodes have {has}: run `mise install {name}@{wanted}` there as the agent's user, and restart the agent"
+        ));
+        Language::latest(self.plugin, why)
+    }
+
+    /// The newest version that a range names and allows, if the cluster's builds can fetch it.
+    fn fetchable(&self, source: &Source<'_>, asked: &str) -> Option<String> {
+        let words = asked.split(|one: char| !one.is_ascii_digit() && one != '.');
+        let named = words.map(|word| {
+            range::numbers(word)
+                .into_iter()
+                .take(self.numbers)
+                .collect::<Vec<u32>>()
+        });
+        // A download has the newest patch release.
+        let allowed = named.filter(|version| {
+            range::allows(
+                asked,
+                Tilde::SameMinor,
+                &[version.as_slice(), &[u32::MAX; 2]].concat(),
+            )
+        });
+        let version = single(asked, self.numbers).filter(|_| !asked.contains(['<', '>', '^']));
+        let version = version.or_else(|| allowed.max().map(|version| dotted(&version)))?;
+        let tool = FetchableLanguage::of(self.plugin, &version)?.fetched_with;
+        source
+            .runtimes
+            .iter()
+            .any(|runtime| runtime.plugin == tool)
+            .then_some(version)
+    }
+
+    /// The newest of the `installed` versions that is allowed, as short as possible, so that updates count too. Failing
+    /// that, another patch release of the same version will do.
+    fn best(&self, asked: &str, installed: &[&Vec<u32>]) -> Option<String> {
+        let tilde = if self.plugin == runtime::PHP {
+            Tilde::LastMayGrow
+        } else {
+            Tilde::SameMinor
+        };
+        let is_range = asked.starts_with(|first: char| !first.is_ascii_alphabetic())
+            || single(asked, self.numbers).is_none();
+        let allowed = installed
+            .iter()
+            .find(|version| is_range && range::allows(asked, tilde, version));
+        let Some(allowed) = allowed else {
+            let near = range::numbers(
+                &single(asked, self.numbers).filter(|_| !asked.contains(['<', '>', '^']))?,
+            );
+            return installed
+                .iter()
+                .any(|version| version.starts_with(&near))
+                .then(|| dotted(&near));
+        };
+        let short = allowed.get(..self.numbers).unwrap_or(allowed);
+        let is_newest =
+            installed.iter().find(|version| version.starts_with(short)) == Some(allowed);
+        Some(dotted(if is_newest { short } else { allowed }))
+    }
+
+    /// `nodejs 20.1.0` of `asdf`, `node = "20"` or `node = ["20", "18"]` of `mise`.
+    fn in_line(&self, line: &str) -> Option<String> {
+        let line = line.split('#').next().unwrap_or_default();
+        let mut words = line.split(|one: char| one.is_whitespace() || "=[],\"'".contains(one));
+        let mut words = words.by_ref().filter(|word| !word.is_empty());
+        let name = words.next()?;
+        self.names
+            .contains(&name)
+            .then(|| words.next().map(str::to_owned))?
+    }
+}
+
+fn dotted(numbers: &[u32]) -> String {
+    numbers
+        .iter()
+        .map(u32::to_string)
+        .collect::<Vec<_>>()
+        .join(".")
+}
+
+/// Files of tools that manage versions of all languages.
+const TOOLS: [&str; 3] = [".tool-versions", "mise.toml", ".mise.toml"];
+
+/// The significant part of a version, if the text determines one: `^20.1` and `20.x` are `20`.
+pub(super) fn single(asked: &str, numbers: usize) -> Option<String> {
+    let asked = Some(asked.trim()).filter(|asked| !asked.contains('|'))?;
+    // Ruby puts a space after the operator.
+    let asked = asked.replace("~> ", "~");
+    let (lower, upper) = asked.split_once([',', ' ']).unwrap_or((&asked, ""));
+    // Prefixes of the number: a name as in `temurin-17`, a `v`, or the operator of a range.
+    let mark = lower.find(|one: char| one.is_ascii_digit())?;
+    let (mark, lower) = lower.split_at_checked(mark)?;
+    let parts: Vec<&str> = lower.split(['.', '-', '+', '_']).collect();
+    let parts = parts
+        .into_iter()
+        .take_while(|part| part.bytes().all(|byte| byte.is_ascii_digit()));
+    let parts: Vec<&str> = parts.filter(|part| !part.is_empty()).collect();
+    let first = parts.first()?;
+    if mark.contains('>') {
+        // `>=3.10,<4` means any 3. Without an upper limit, any version will do.
+        let end = upper
+            .trim()
+            .strip_prefix('<')?
+            .trim_start_matches('=')
+            .trim();
+        let next = first.parse::<u32>().ok()?.checked_add(1)?.to_string();
+        let is_next = end.split('.').next() == Some(&next);
+        let rest = end
+            .split('.')
+            .skip(1)
+            .all(|part| part.chars().all(|one| one == '0'));
+        return (is_next && rest).then(|| (*first).to_owned());
+    }
+    if !upper.trim().is_empty() || mark.contains('<') {
+        return None;
+    }
+    let numbers = if mark.contains('^') { 1 } else { numbers };
+    Some(
+        parts
+            .into_iter()
+            .take(numbers)
+            .collect::<Vec<_>>()
+            .join("."),
+    )
+}
+
+/// True if the newest version will do.
+fn is_any(asked: &str) -> bool {
+    let asked = asked.trim();
+    let is_named = [
+        "", "*", "x", "latest", "lts", "lts/*", "node", "stable", "system",
+    ]
+    .contains(&asked);
+    is_named || (asked.starts_with('>') && !asked.contains('<'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_is_a_version_when_it_means_one() {
+        for (asked, numbers, expected) in [
+            ("3.11.4", 2, Some("3.11")),
+            ("python-3.11.4", 2, Some("3.11")),
+            ("v20.1.0", 1, Some("20")),
+            ("^18.2 || ^20.1", 1, None),
+            ("20.x", 1, Some("20")),
+            ("~8.2.0", 2, Some("8.2")),
+            ("~> 3.4.0", 2, Some("3.4")),
+            ("^8.1", 2, Some("8")),
+            (">=3.10,<4.0", 2, Some("3")),
+            (">=3.10, <3.13", 2, None),
+            (">=18", 1, None),
+            ("temurin-17.0.1+12", 1, Some("17")),
+            ("lts/hydrogen", 1, None),
+            ("*", 1, None),
+            ("", 1, None),
+        ] {
+            assert_eq!(single(asked, numbers).as_deref(), expected, "{asked}");
+        }
+    }
+}

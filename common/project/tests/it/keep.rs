@@ -1,0 +1,53 @@
+//! The kept paths of recognized projects.
+
+use common::manifest;
+use project::without_suggestions;
+
+use crate::projects::taken;
+
+#[test]
+fn django_keeps_its_sqlite_database_and_its_uploads() {
+    let new = "'ENGINE': 'django.db.backends.sqlite3',\n'NAME': BASE_DIR / 'db.sqlite3',\n";
+    let old = "\"NAME\": os.path.join(BASE_DIR, \"var\", \"shop.sqlite\"),\nMEDIA_ROOT = os.path.join(BASE_DIR, 'media')";
+    let other = "# 'NAME': BASE_DIR / 'db.sqlite3',\nMEDIA_ROOT = BASE_DIR / 'media'";
+    let cases: [(&str, &[&str]); 3] = [
+        (new, &["db.sqlite3"]),
+        (old, &["var/shop.sqlite", "media"]),
+        (other, &[]),
+    ];
+    for (settings, expected) in cases {
+        let files = [
+            ("manage.py", ""),
+            ("shop/wsgi.py", ""),
+            ("shop/settings.py", settings),
+        ];
+
+        let text = taken(&files).unwrap().manifest;
+
+        let kept = manifest::parse(&text).unwrap().spec.keep;
+        let kept: Vec<String> = kept.iter().map(ToString::to_string).collect();
+        assert_eq!(kept, expected);
+        let without = manifest::parse(&without_suggestions(&text)).unwrap().spec;
+        assert!(without.keep.is_empty() && without.services.is_empty());
+    }
+}
+
+#[test]
+fn every_database_of_a_python_project_is_kept() {
+    let django = "ENGINE = 'sqlite'\nA = BASE_DIR / 'tasks.sqlite3'\nB = BASE_DIR / 'db.sqlite3'\n";
+    let flask = "URI = 'sqlite:///' + os.path.join(basedir, 'app.db')\n";
+    for (file, text, expected) in [
+        (
+            "shop/settings.py",
+            django,
+            r#"keep: ["tasks.sqlite3", "db.sqlite3"]"#,
+        ),
+        ("config.py", flask, r#"keep: ["app.db"]"#),
+    ] {
+        let files = [("Procfile", "web: x"), ("manage.py", ""), (file, text)];
+
+        let manifest = taken(&files).unwrap().manifest;
+
+        assert!(manifest.contains(expected), "{manifest}");
+    }
+}

@@ -1,0 +1,12 @@
+//! The manifests that are concluded from the files of projects.
+
+#[cfg(test)]
+mod containers;
+#[cfg(test)]
+mod databases;
+#[cfg(test)]
+mod keep;
+#[cfg(test)]
+mod languages;
+#[cfg(test)]
+mod projects;

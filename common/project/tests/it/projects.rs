@@ -1,0 +1,425 @@
+//! What projects are taken for.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::api::runtimes::RuntimeView;
+use common::manifest;
+use project::{Approach, DetectedProject, Source, Unknown, recognise};
+
+pub(crate) fn taken(files: &[(&str, &str)]) -> Result<DetectedProject, Unknown> {
+    taken_on(files, &[])
+}
+
+pub(crate) fn taken_on(
+    files: &[(&str, &str)],
+    runtimes: &[RuntimeView],
+) -> Result<DetectedProject, Unknown> {
+    taken_as(files, runtimes, Approach::Language)
+}
+
+pub(crate) fn taken_as(
+    files: &[(&str, &str)],
+    runtimes: &[RuntimeView],
+    approach: Approach,
+) -> Result<DetectedProject, Unknown> {
+    let texts: BTreeMap<&str, &str> = files.iter().copied().collect();
+    let paths: BTreeSet<String> = texts.keys().map(|path| (*path).to_owned()).collect();
+    let read = |path: &str| texts.get(path).map(|text| (*text).to_owned());
+    let source = Source {
+        paths: &paths,
+        read: &read,
+        runtimes,
+        has_entries: &|path| paths.iter().any(|one| one.starts_with(&format!("{path}/"))),
+        parse_variables: |text| {
+            let pairs = text.lines().filter_map(|line| line.split_once('='));
+            Ok(pairs
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect())
+        },
+        approach,
+    };
+    recognise("My shop!", &source)
+}
+
+/// What runs as the first type, once the manifest has passed every check.
+pub(crate) fn launched(files: &[(&str, &str)]) -> String {
+    let taken = taken(files).unwrap();
+    let checked = manifest::parse(&taken.manifest);
+    let checked = checked.unwrap_or_else(|faults| panic!("{faults:?}\n{}", taken.manifest));
+    assert_eq!(checked.notices, [], "{}", taken.manifest);
+    assert_eq!(checked.spec.application.as_str(), "My-shop");
+    format!("{:?}", checked.spec.instance_types[0].runtime.program)
+}
+
+#[test]
+fn each_framework_is_served_by_what_it_wants() {
+    let flask = "from flask import Flask\napp = Flask(__name__)\n";
+    let fast = "api = FastAPI()\n";
+    let start = r#"{"scripts": {"start": "node x.js", "build": "tsc"}}"#;
+    let vite = r#"{"devDependencies": {"vite": "6"}, "scripts": {"build": "vite build"}}"#;
+    let main = r#"{"main": "./bot.js"}"#;
+    let go = ("main.go", "package main\n");
+    let cases: [(&[(&str, &str)], &str); 16] = [
+        (
+            &[("requirements.txt", "flask"), ("app.py", flask)],
+            "gunicorn --preload --bind 0.0.0.0:$PORT app:app",
+        ),
+        (
+            &[("requirements.txt", "fastapi"), ("main.py", fast)],
+            "uvicorn main:api --host 0.0.0.0 --port $PORT",
+        ),
+        (
+            &[("manage.py", ""), ("shop/wsgi.py", "")],
+            "gunicorn --preload --bind 0.0.0.0:$PORT shop.wsgi",
+        ),
+        (
+            &[("requirements.txt", ""), ("server.py", "print()")],
+            "python server.py",
+        ),
+        (&[("package.json", start)], "npm start"),
+        (&[("package.json", vite)], "document_root: \"dist\""),
+        (&[("package.json", main), ("bot.js", "")], "node bot.js"),
+        (
+            &[("Gemfile", "ruby '3.1.2'"), ("config.ru", "")],
+            "bundle exec rackup",
+        ),
+        (&[("index.html", "")], "document_root: \".\""),
+        (
+            &[("app.rb", "require 'sinatra'")],
+            "exec ruby app.rb -o 0.0.0.0 -p $PORT",
+        ),
+        (
+            &[("composer.json", "{}"), ("public/index.php", "")],
+            "document_root: \"public\"",
+        ),
+        (
+            &[("index.php", ""), ("wp-login.php", "")],
+            "document_root: \".\"",
+        ),
+        (
+            &[("go.mod", "module example.com/shop/v2\n"), go],
+            "exec bin/shop",
+        ),
+        (
+            &[
+                ("go.mod", "module x"),
+                ("cmd/web/main.go", go.1),
+                ("cmd/tool/main.go", go.1),
+            ],
+            "exec bin/web",
+        ),
+        (&[("pom.xml", ""), ("mvnw", "")], "-jar target/*.jar"),
+        (
+            &[(
+                "src/Main.java",
+                "package shop;\nclass Main { static void main(String[] a) {} }",
+            )],
+            "-cp classes shop.Main",
+        ),
+    ];
+    for (files, expected) in cases {
+        let program = launched(files);
+        assert!(program.contains(expected), "{program} is not {expected}");
+    }
+}
+
+#[test]
+fn procfile_decides_what_runs_and_the_language_how_it_is_built() {
+    let procfile = "# ours\r\nweb: gunicorn app -w 4 --name 'a%b'\r\nWORKER_A: FOO=1 celery; true\r\nrelease: python migrate.py\r\n???\r\n";
+    let app = r#"{"env": {"LEVEL": "info", "KEY": {"generator": "secret"}, "N": 3}, "formation": {"web": {"quantity": 2}}, "addons": ["sendgrid"]}"#;
+    let files = [
+        ("Procfile", procfile),
+        ("app.json", app),
+        ("requirements.txt", "gunicorn"),
+        ("runtime.txt", "python-3.11.4"),
+        ("Dockerfile", "FROM x"),
+    ];
+
+    assert!(launched(&files).contains("exec gunicorn app -w 4 --name"));
+
+    let taken = taken(&files).unwrap();
+    let spec = manifest::parse(&taken.manifest).unwrap().spec;
+    let types: Vec<(&str, u32, bool)> = spec
+        .instance_types
+        .iter()
+        .map(|one| (one.name.as_str(), one.quantity, one.standalone))
+        .collect();
+    assert_eq!(types, [("web", 2, false), ("worker-a", 0, true)]);
+    assert_eq!(spec.instance_types[0].runtime.version, "3.11");
+    assert_eq!(spec.instance_types[0].env["N"], "3");
+    assert_eq!(spec.release.unwrap().script.commands, ["python migrate.py"]);
+    for said in [
+        "`???`",
+        "pm scale My-shop worker-a=1",
+        "Dockerfile",
+        "`KEY` has no value",
+        "add-on `sendgrid`",
+    ] {
+        assert!(
+            taken.notices.iter().any(|notice| notice.contains(said)),
+            "{said}: {taken:?}"
+        );
+    }
+    assert!(
+        taken
+            .reasons
+            .iter()
+            .any(|reason| reason.starts_with("runtime.txt: python, version 3.11"))
+    );
+}
+
+#[test]
+fn what_says_nothing_is_refused_with_what_was_looked_for() {
+    let why = |files: &[(&str, &str)]| taken(files).unwrap_err().to_string();
+
+    assert!(why(&[("README", "")]).contains("Procfile, requirements.txt"));
+    assert!(why(&[("requirements.txt", "")]).contains("which program to run"));
+    assert!(why(&[("Procfile", "web: bin/shop"), ("build.sbt", "")]).contains("this is Scala"));
+    assert!(why(&[("package.json", "{\n\"a\": 1,\n}")]).starts_with("package.json:3: "));
+    let both = [("backend/go.mod", ""), ("frontend/package.json", "{}")];
+    assert!(
+        why(&both)
+            .contains("`backend` and `frontend` look like applications: run `pm deploy backend`")
+    );
+    let compose = "web: {build: ., ports: [80]}\njobs: {build: ., command: x}\n";
+    assert!(why(&[("compose.yml", compose)]).contains("which program `web` runs"));
+    assert!(why(&[("dotcloud.yml", ""), ("requirements.txt", "")]).contains("dotcloud.yml"));
+}
+
+/// The manifest and what is said beside it.
+pub(crate) fn drawn(files: &[(&str, &str)]) -> String {
+    launched(files);
+    let taken = taken(files).unwrap();
+    format!("{}\n{}", taken.manifest, taken.notices.join("\n"))
+}
+
+#[track_caller]
+pub(crate) fn has_all(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "{part} is missing in\n{text}");
+    }
+}
+
+#[test]
+fn dockerfile_of_an_official_image_is_carried_over() {
+    let file = "FROM python:3.11-slim\nWORKDIR /usr/src/app\nENV MODE=live\nRUN apt-get update && apt-get install -y gettext\n\
+                COPY . .\nRUN pip install -r requirements.txt\nEXPOSE 8000\nCMD [\"gunicorn\", \"--bind\", \"0.0.0.0:8000\", \"shop:app\"]\n";
+    let compose = "services:\n  web: {build: ., ports: ['80:8000']}\n  jobs: {build: ., command: python jobs.py, environment: [SPEED=9, KEY]}\n  db: {image: postgres}\n";
+
+    let text = drawn(&[
+        ("Dockerfile", file),
+        ("compose.yaml", compose),
+        ("requirements.txt", ""),
+    ]);
+
+    has_all(
+        &text,
+        &[
+            "version: \"3.11\"",
+            "the package is in /app here",
+            "Dockerfile:4 changes the system",
+            "gunicorn --bind 0.0.0.0:$PORT shop:app",
+            "SPEED: \"9\"",
+            "exec python jobs.py",
+            "`KEY` comes from the developer's environment",
+            "plugin: paasmaker.service.postgres",
+        ],
+    );
+    let several = [
+        ("Dockerfile", "FROM node AS a\nFROM nginx\n"),
+        ("index.html", ""),
+    ];
+    has_all(
+        &drawn(&several),
+        &["Dockerfile:2 is not carried over", "runtime.static"],
+    );
+}
+
+#[test]
+fn processes_and_variables_of_fly_are_carried_over() {
+    let file = "app = 'shop'\n[env]\nPORT = '8080'\nLEVEL = 3\n[processes]\napp = 'node web.js'\njobs = 'node jobs.js'\n\
+                [deploy]\nrelease_command = 'node migrate.js'\n[mounts]\nsource = 'x'\n";
+
+    let text = drawn(&[("fly.toml", file), ("package.json", "{}")]);
+
+    has_all(
+        &text,
+        &[
+            "LEVEL: \"3\"",
+            "name: jobs",
+            "standalone: true",
+            "node migrate.js",
+            "fly.toml:10: `mounts`",
+        ],
+    );
+    assert!(!text.contains("8080"), "{text}");
+    has_all(
+        &drawn(&[("fly.toml", "a = \n"), ("index.html", "")]),
+        &["fly.toml:1: "],
+    );
+}
+
+#[test]
+fn versions_are_where_tools_keep_them() {
+    let version = |files: &[(&str, &str)]| {
+        let spec = manifest::parse(&taken(files).unwrap().manifest)
+            .unwrap()
+            .spec;
+        spec.instance_types[0].runtime.version.clone()
+    };
+    let node = (
+        "package.json",
+        r#"{"main": "a.js", "engines": {"node": ">=16 <20"}}"#,
+    );
+    let node = [node, ("a.js", "")];
+
+    assert_eq!(version(&node), "latest");
+    assert_eq!(
+        version(&[
+            node[0],
+            node[1],
+            (".tool-versions", "ruby 3.1\nnodejs 20.1.0\n")
+        ]),
+        "20"
+    );
+    assert_eq!(
+        version(&[node[0], node[1], ("mise.toml", "[tools]\nnode = \"22\"\n")]),
+        "22"
+    );
+    let php = r#"{"require": {"php": "^8.1"}}"#;
+    assert_eq!(version(&[("composer.json", php), ("index.php", "")]), "8");
+    let python = "[project]\nrequires-python = \">=3.10,<4\"\n";
+    assert_eq!(version(&[("pyproject.toml", python), ("main.py", "")]), "3");
+}
+
+#[test]
+fn files_of_images_lie_where_commands_look_for_them() {
+    let file = "ARG V=3.9\nFROM python:${V}-slim\nWORKDIR /src\nARG MODE=prod\nENV PORT=8000 MODE=${MODE} PATH=\"/src/bin:$PATH\"\n\
+                COPY . .\nCOPY deploy/prod.txt ./requirements.txt\nWORKDIR /src/web\nRUN [\"pip\", \"install\", \"x\"]\nEXPOSE\n\
+                CMD python lib/src/main.py /src/x\n";
+
+    let text = drawn(&[("Dockerfile", file), ("deploy/prod.txt", "")]);
+
+    has_all(
+        &text,
+        &[
+            "version: \"3.9\"",
+            "MODE: \"prod\"",
+            "PATH: \"/app/bin:/usr/local/bin:/usr/bin:/bin\"",
+            "cp deploy/prod.txt /app/requirements.txt",
+            "(cd /app/web && pip install x)",
+            "cd /app/web && exec python lib/src/main.py /app/x",
+        ],
+    );
+    assert!(!text.contains("PORT:"), "{text}");
+    let alpine = drawn(&[("Dockerfile", "FROM node:alpine3.18\nCMD node a.js -p 80\n")]);
+    has_all(&alpine, &["version: \"latest\"", "node a.js -p $PORT"]);
+}
+
+#[test]
+fn services_of_a_compose_file_keep_their_names() {
+    let compose = "web:\n  build: .\n  command: gunicorn -b :8000 site\n  ports: ['80:8000']\n\
+                   flower: {build: ., command: celery flower, ports: [5555]}\napi: {build: ./api}\n";
+
+    let text = drawn(&[("docker-compose.yml", compose), ("requirements.txt", "")]);
+
+    has_all(
+        &text,
+        &[
+            "gunicorn -b :$PORT site",
+            "name: flower",
+            "`api` is built from `api`",
+        ],
+    );
+}
+
+#[test]
+fn fly_says_itself_who_serves() {
+    let file = "[http_service]\ninternal_port = 8080\nprocesses = ['server']\n\
+                [processes]\nserver = 'gunicorn -b :8080 a'\njobs = 'python jobs.py'\n";
+    let image = ("Dockerfile", "FROM python:3\nCMD python a.py\n");
+
+    let text = drawn(&[("fly.toml", file), image]);
+
+    has_all(
+        &text,
+        &["name: server", "gunicorn -b :$PORT a", "name: jobs"],
+    );
+    assert_eq!(text.matches("standalone: true").count(), 1, "{text}");
+}
+
+#[test]
+fn equal_names_and_odd_schedules_are_told() {
+    let why = taken(&[("Procfile", "web: a\nmail_worker: b\nmail-worker: c\n")]);
+    assert!(
+        why.unwrap_err()
+            .to_string()
+            .contains("both be called `mail-worker`")
+    );
+
+    let app = r#"{"formation": {"my_worker": {"quantity": 2}}, "healthchecks": {}, "cron": [{"schedule": "5 25 * * *", "command": "x"}]}"#;
+    let text = drawn(&[
+        (
+            "Procfile",
+            "web: heroku-php-apache2 -F fpm.conf public/\nmy_worker: b\nrelease: c\nmigrate: d\n",
+        ),
+        ("app.json", app),
+    ]);
+    has_all(
+        &text,
+        &[
+            "document_root: \"public\"",
+            "quantity: 2",
+            "`healthchecks` is not carried over",
+            "`5 25 * * * x` is not a valid cron",
+            "Procfile:3: `c` is replaced by Procfile:4",
+        ],
+    );
+}
+
+#[test]
+fn processes_of_30loops_are_all_there() {
+    let file = "[environment]\ngunicorn = False\n[app:processes]\nmailer = python mail.py\nserver = gunicorn app:app\n\
+                [variables]\nUP = $MEDIA_ROOT/up\n";
+
+    let text = drawn(&[("thirty.ini", file)]);
+
+    has_all(
+        &text,
+        &[
+            "exec python mail.py",
+            "exec gunicorn app:app",
+            "UP: \"/app/media/up\"",
+        ],
+    );
+}
+
+#[test]
+fn packages_are_installed_anew_when_any_of_their_files_changes() {
+    let files = [
+        ("requirements.txt", "-r base.txt\n-c limits.txt\nflask"),
+        ("base.txt", "six"),
+        ("limits.txt", "six<2"),
+        ("wsgi.py", "app = create_app()"),
+    ];
+
+    let text = drawn(&files);
+
+    has_all(
+        &text,
+        &[
+            "cached .venv requirements.txt limits.txt base.txt --",
+            "wsgi:app",
+        ],
+    );
+}
+
+#[test]
+fn configurations_of_servers_are_named() {
+    let text = drawn(&[("index.html", ""), ("nginx.conf", ""), ("netlify.toml", "")]);
+
+    has_all(
+        &text,
+        &["nginx.conf is not read", "netlify.toml is not read"],
+    );
+}

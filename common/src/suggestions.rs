@@ -1,0 +1,16 @@
+//! The names and limits of the services that `pm deploy` suggests for a project, and that the pacemaker checks.
+
+/// The most databases of one project. Compose files have two or three.
+pub const SERVICES_MAX: usize = 8;
+
+/// The most text in the variables of all of them.
+pub const SERVICE_VARIABLES_MAX_BYTES: usize = 16 * 1024;
+
+/// The directory of uploads, and the service that stores it if the cluster has shared storage.
+pub const MEDIA: &str = "media";
+
+/// The startup command that creates that directory, or links to that service.
+pub const LINK_MEDIA: &str = "if [ -d /data/media ] && [ ! -e media ]; then ln -s /data/media media; else mkdir -p media; fi";
+
+/// The key of the services, which come last in a concluded manifest.
+pub const SERVICES_KEY: &str = "services";
