@@ -99,7 +99,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     match std::env::args_os().nth(1) {
         Some(verb) if verb == "shim" => return heart::shim::main(),
-        Some(verb) if verb == "static" => return heart::static_site::main(),
+        Some(verb) if verb == "static" => return static_site::main(),
         Some(verb) if verb == "server" => return heart::server::main(),
         Some(verb) if verb == SESSION_VERB => {
             return match ssh_session::words() {

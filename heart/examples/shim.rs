@@ -6,7 +6,7 @@ use std::process::ExitCode;
 fn main() -> ExitCode {
     match std::env::args().nth(1).as_deref() {
         Some("shim") => heart::shim::main(),
-        Some("static") => heart::static_site::main(),
+        Some("static") => static_site::main(),
         _ => ExitCode::FAILURE,
     }
 }

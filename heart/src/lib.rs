@@ -33,7 +33,6 @@ pub mod runtime;
 pub mod sandbox;
 pub mod server;
 pub mod shim;
-pub mod static_site;
 
 mod adopt;
 mod attended;

@@ -5,11 +5,9 @@
 //! choice is pure; [`is_free`] then proves that the port is free by binding it.
 
 use std::collections::VecDeque;
-use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::ops::RangeInclusive;
 
-use socket2::{Domain, Protocol, Socket, Type};
+use host::port::{is_free, is_silent};
 
 /// The free ports of a range, the least recently used first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -107,51 +105,10 @@ pub struct Proof {
 /// Checks ports by binding them.
 pub const BY_BINDING: Proof = Proof { is_free, is_silent };
 
-/// True if no process listens on `port`. Connections of an earlier listener may remain: most servers can listen
-/// anyway.
-#[must_use]
-pub fn is_silent(port: u16) -> bool {
-    bind_both_families(port, true).is_ok()
-}
-
-/// True if `port` can be bound on all IPv4 and IPv6 addresses without `SO_REUSEADDR`: no process has bound it, and no
-/// connection of an earlier listener remains.
-#[must_use]
-pub fn is_free(port: u16) -> bool {
-    match bind_both_families(port, false) {
-        Ok(_) => true,
-        Err(error) if error.kind() == io::ErrorKind::AddrInUse => false,
-        // This machine has no IPv6.
-        Err(_) => TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_ok(),
-    }
-}
-
-/// How many connections may wait to be accepted; the kernel has its own limit.
-const BACKLOG: i32 = 1024;
-
-/// Listens on `port` on all IPv4 and, if the machine supports it, IPv6 addresses.
-pub(crate) fn listen(port: u16) -> io::Result<TcpListener> {
-    match bind_both_families(port, true) {
-        Ok(socket) => {
-            socket.listen(BACKLOG)?;
-            Ok(socket.into())
-        }
-        Err(error) if error.kind() == io::ErrorKind::AddrInUse => Err(error),
-        // This machine has no IPv6.
-        Err(_) => TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)),
-    }
-}
-
-fn bind_both_families(port: u16, is_reused: bool) -> io::Result<Socket> {
-    let socket = Socket::new(Domain::IPV6, Type::STREAM, Some(Protocol::TCP))?;
-    socket.set_only_v6(false)?;
-    socket.set_reuse_address(is_reused)?;
-    socket.bind(&SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)).into())?;
-    Ok(socket)
-}
-
 #[cfg(test)]
 mod tests {
+    use std::net::TcpListener;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -220,18 +177,6 @@ mod tests {
             assert!(!is_silent(port), "{address}");
             drop(listener);
             assert!(is_free(port), "{address}");
-        }
-    }
-
-    #[test]
-    fn every_address_is_listened_on() {
-        let listener = listen(0).unwrap();
-        let port = listener.local_addr().unwrap().port();
-
-        std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
-        // Only if the machine supports IPv6.
-        if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
-            std::net::TcpStream::connect((Ipv6Addr::LOCALHOST, port)).unwrap();
         }
     }
 

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use common::application::{Program, VersionSpec};
 use common::assignment::PackageReference;
 use common::id::ApplicationName;
-use heart::static_site::unclear_access;
 use package::{Contents, GitIgnored, LeftOut, PMIGNORE, PackError};
+use static_site::unclear_access;
 
 use crate::connection::Connection;
 use crate::error::{CommandError, code};

@@ -7,6 +7,7 @@ mod error;
 mod file;
 mod listeners;
 mod mount;
+pub mod port;
 mod removal;
 mod tcp;
 mod terminal;

@@ -380,10 +380,9 @@ impl Shared {
                     "this node has no sandboxes, so `static` cannot name the directory of a service",
                 ))
             }
-            None if !assigned.static_files.is_empty() => Ok(crate::static_site::mount_arguments(
-                pm,
-                &assigned.static_files,
-            )),
+            None if !assigned.static_files.is_empty() => {
+                Ok(static_site::mount_arguments(pm, &assigned.static_files))
+            }
             None => runtime.arguments(&Start {
                 assigned,
                 port,

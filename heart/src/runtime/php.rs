@@ -9,7 +9,7 @@ use common::manifest::runtime;
 use super::{Language, Runtime, Start, Versions, static_files};
 use crate::failure::failure;
 
-/// Executes the launch command, or [`static_site`](crate::static_site) with `php-fpm` behind it.
+/// Executes the launch command, or [`static_site`] with `php-fpm` behind it.
 #[derive(Debug)]
 pub(super) struct Php;
 

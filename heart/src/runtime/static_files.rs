@@ -13,7 +13,7 @@ use super::{Runtime, Start, Versions};
 use crate::failure::failure;
 use crate::sandbox::PM;
 
-/// Executes [`static_site`](crate::static_site).
+/// Executes [`static_site`].
 #[derive(Debug)]
 pub(super) struct StaticFiles;
 

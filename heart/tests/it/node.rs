@@ -278,7 +278,7 @@ impl ReservedPorts {
         let reserved = Self { first, _lock: lock };
         reserved
             .range()
-            .all(heart::ports::is_free)
+            .all(host::port::is_free)
             .then_some(reserved)
     }
 

@@ -36,8 +36,16 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
     (
         "heart",
-        &["common", "host", "logs", "package", "pacemaker-client"],
+        &[
+            "common",
+            "host",
+            "logs",
+            "package",
+            "pacemaker-client",
+            "static-site",
+        ],
     ),
+    ("static-site", &["common", "host"]),
     ("router", &["common", "host", "logs", "pacemaker-client"]),
     (
         "agent",
@@ -61,6 +69,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "pacemaker",
             "pacemaker-client",
             "project",
+            "static-site",
         ],
     ),
     (

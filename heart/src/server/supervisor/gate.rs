@@ -60,7 +60,7 @@ pub(super) async fn serve(member: &Arc<Member>) -> io::Result<Infallible> {
             .chain(std::net::TcpListener::bind((Ipv6Addr::LOCALHOST, port)).ok())
             .collect()
     } else {
-        vec![crate::ports::listen(port)?]
+        vec![host::port::listen(port)?]
     };
     for listener in listeners {
         listener.set_nonblocking(true)?;

@@ -4,7 +4,6 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use heart::static_site;
 use reqwest::StatusCode;
 use reqwest::header::LOCATION;
 use serde_json::Value;

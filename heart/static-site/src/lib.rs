@@ -53,7 +53,7 @@ use response::Files;
 use visitor::Visitor;
 
 pub use access::unclear_access;
-pub(crate) use mounts::mount_arguments;
+pub use mounts::mount_arguments;
 
 /// The most connections at once; each uses up to about 130 KiB. Others wait in the listen queue.
 const CONNECTIONS: usize = 1024;
@@ -238,7 +238,7 @@ pub fn run(site: &Site, port: u16) -> Result<(), Error> {
 }
 
 fn listen(port: u16) -> io::Result<TcpListener> {
-    let listener = crate::ports::listen(port)?;
+    let listener = host::port::listen(port)?;
     listener.set_nonblocking(true)?;
     TcpListener::from_std(listener)
 }
