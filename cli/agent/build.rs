@@ -8,7 +8,7 @@ use std::process::Command;
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
-    let is_optimized = env::var("PROFILE").is_ok_and(|profile| profile == "release");
+    let is_optimized = env::var("OPT_LEVEL").is_ok_and(|level| level != "0");
     let build = is_optimized.then(commit).flatten();
     let (version, build) = (env!("CARGO_PKG_VERSION"), build.as_deref().unwrap_or("dev"));
     println!("cargo::rustc-env=PM_VERSION={version}+{build}");
