@@ -322,6 +322,14 @@ impl fmt::Display for CommandError {
 
 impl std::error::Error for CommandError {}
 
+impl From<service_tools::ToolError> for CommandError {
+    fn from(failure: service_tools::ToolError) -> Self {
+        let mut error = Self::new(code::FAILED, failure.action, failure.reason);
+        error.next = failure.next;
+        error
+    }
+}
+
 impl Deref for CommandError {
     type Target = Facts;
 

@@ -8,7 +8,6 @@
 
 mod backup;
 mod change;
-mod client;
 mod clone;
 mod copy;
 mod empty;
@@ -31,14 +30,13 @@ use common::api::applications::ServiceView;
 use common::api::runs::RunRequest;
 use common::id::{ApplicationName, ServiceName};
 use common::manifest::service::PARAMETERS;
+use service_tools::ClientTask;
 
-use self::client::ClientTask;
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::run::{attend, terminal};
 
 pub(crate) use self::change::has_final_backup;
-pub(crate) use self::client::run as run_client;
 pub(crate) use self::clone::copy_data;
 pub(crate) use self::standby::force as force_primary;
 pub(crate) use self::transfer::write_out;
@@ -106,7 +104,7 @@ pub(crate) enum ServiceVerb {
     Connect(ServiceTarget),
     /// Run the client of a service inside an application; started by `pm service`.
     #[command(hide = true)]
-    Client(client::ClientArguments),
+    Client(service_tools::ClientArguments),
 }
 
 /// A service of an application.

@@ -257,7 +257,7 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> Result<(), CommandEr
         Verb::Restart(verb) => connected(global, &verb, restart::run),
         Verb::Keep(verb) => connected(global, &verb, keep::run),
         Verb::Git(verb) => wait(git::run(&verb, global)),
-        Verb::Service(service::ServiceVerb::Client(verb)) => service::run_client(&verb),
+        Verb::Service(service::ServiceVerb::Client(verb)) => Ok(service_tools::run(&verb)?),
         Verb::Service(service::ServiceVerb::ForcePrimary(verb)) => {
             service::force_primary(&verb, output)
         }

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use common::api::disks::{DiskFill, DiskPart};
 use common::id::{ApplicationId, InstanceId, VersionId};
+use host::directory_size;
 
 use crate::directories::{Directories, WorkDirectory};
-pub use crate::sandbox::size as directory_size;
 
 /// The usage of a directory's disk; empty if the system does not say.
 #[must_use]

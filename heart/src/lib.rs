@@ -80,7 +80,7 @@ pub use clock::Moment;
 pub use config::Config;
 pub use crash_point::CrashPoint;
 pub use directories::run_directories;
-pub use disk_usage::{directory_size, disk_fill, disk_parts};
+pub use disk_usage::{disk_fill, disk_parts};
 pub use listening::is_local;
 pub use report::machine_load;
 pub use start::{Error, Running, run, start};

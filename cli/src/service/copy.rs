@@ -5,8 +5,8 @@ use common::api::applications::{ApplicationView, ServiceView};
 use common::api::services::{BackupView, CopyView, RestoreRequest};
 use common::id::ServiceName;
 use serde_json::json;
+use service_tools::ClientTask;
 
-use super::client::ClientTask;
 use super::restore::{Service, order};
 use super::{ServiceTarget, enter, enter_with};
 use crate::connection::Connection;

@@ -19,10 +19,10 @@ use common::text::decode;
 use flate2::bufread::MultiGzDecoder;
 use futures_util::{Stream, StreamExt as _, stream};
 use pacemaker_client::Input;
+use service_tools::ClientTask;
 use tokio::sync::mpsc;
 
 use super::backup::make_temporary;
-use super::client::ClientTask;
 use super::{ServiceTarget, enter, enter_with};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};

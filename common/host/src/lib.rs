@@ -9,6 +9,7 @@ mod listeners;
 mod mount;
 pub mod port;
 mod removal;
+mod size;
 mod tcp;
 mod terminal;
 
@@ -19,5 +20,6 @@ pub use file::{create_private, create_private_directory, own, sync_directory, wr
 pub use listeners::listeners_of;
 pub use mount::check_mounted;
 pub use removal::remove_if_present;
+pub use size::directory_size;
 pub use tcp::{TCP_LISTEN, TCP_TABLES, TCP_TIME_WAIT, TcpSocket, tcp_sockets};
 pub use terminal::printable;

@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use crate::removal::discard;
-use crate::sandbox::{Mount, own_all, size};
+use crate::sandbox::{Mount, own_all};
 
 /// Where `prepare` commands see it.
 const INSIDE: &str = "/cache";
@@ -76,7 +76,7 @@ impl Cache {
 
     /// Clears the cache if it is too large, which takes a walk through all its files.
     pub(super) fn tidy(&self) -> io::Result<()> {
-        if size(&self.0) > KEPT_BYTES {
+        if host::directory_size(&self.0) > KEPT_BYTES {
             discard(&self.0)
         } else {
             Ok(())

@@ -15,8 +15,6 @@ use crate::failure::{failure, failure_of};
 use crate::fetch::Lease;
 use crate::local::Event;
 
-use crate::sandbox::size;
-
 impl Executor {
     /// Fetches the package if it is not on this node, and lays out the instance.
     pub(crate) fn lay_out(&self, assigned: AssignedInstance, cancelled: CancellationToken) {
@@ -124,7 +122,7 @@ impl LayoutTask {
     fn copy(&self) -> Result<(), Failure> {
         let partial = self.directory.partial_code();
         self.copy_to(&partial)?;
-        let bytes = size(&partial).to_string();
+        let bytes = host::directory_size(&partial).to_string();
         std::fs::write(self.directory.package_size(), bytes).map_err(disk)?;
         std::fs::rename(partial, self.directory.code()).map_err(disk)?;
         self.executor.crash.at(CrashPoint::AfterLayOut);

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -251,15 +250,17 @@ impl Executor {
 /// Bytes that an instance has written in addition to its package.
 fn written(sandbox: &Sandbox, directory: &WorkDirectory) -> u64 {
     let changed = match &sandbox.files {
-        Files::Layered { .. } => size(&directory.layer().join(LAYER_FILES)),
+        Files::Layered { .. } => host::directory_size(&directory.layer().join(LAYER_FILES)),
         Files::Own(_) => {
             let package = fs::read_to_string(directory.package_size()).ok();
             let package = package.and_then(|text| text.parse().ok());
             // The size of a copy that was made without a sandbox is unknown.
-            package.map_or(0, |package| size(&directory.code()).saturating_sub(package))
+            package.map_or(0, |package| {
+                host::directory_size(&directory.code()).saturating_sub(package)
+            })
         }
     };
-    changed.saturating_add(size(&directory.temporary()))
+    changed.saturating_add(host::directory_size(&directory.temporary()))
 }
 
 fn outgrown(sandbox: &Sandbox, written: u64) -> Option<Failure> {
@@ -272,29 +273,6 @@ fn outgrown(sandbox: &Sandbox, written: u64) -> Option<Failure> {
         );
         failure(FailureCode::Disk, text)
     })
-}
-
-/// The disk space of all files below a directory, without following links.
-#[must_use]
-pub fn size(directory: &Path) -> u64 {
-    use std::os::unix::fs::MetadataExt as _;
-    /// The unit of `st_blocks`.
-    const BLOCK: u64 = 512;
-    let mut open = vec![directory.to_owned()];
-    let mut bytes = 0_u64;
-    while let Some(directory) = open.pop() {
-        // Files that vanish meanwhile are skipped.
-        for entry in fs::read_dir(&directory).into_iter().flatten().flatten() {
-            let Ok(metadata) = entry.metadata() else {
-                continue;
-            };
-            bytes = bytes.saturating_add(metadata.blocks().saturating_mul(BLOCK));
-            if metadata.is_dir() {
-                open.push(entry.path());
-            }
-        }
-    }
-    bytes
 }
 
 /// A size in the units of a manifest, rounded down.
@@ -327,20 +305,5 @@ mod tests {
         ] {
             assert_eq!(in_words(bytes), words);
         }
-    }
-
-    #[test]
-    fn files_are_counted_and_links_are_not_followed() {
-        let place = tempfile::tempdir().unwrap();
-        let [own, other] = ["own/deep", "other"].map(|name| place.path().join(name));
-        fs::create_dir_all(&own).unwrap();
-        fs::create_dir(&other).unwrap();
-        fs::write(own.join("file"), vec![1; 100_000]).unwrap();
-        fs::write(other.join("file"), vec![1; 1_000_000]).unwrap();
-        std::os::unix::fs::symlink(&other, own.join("link")).unwrap();
-
-        let found = size(&place.path().join("own"));
-
-        assert!((100_000..500_000).contains(&found), "{found}");
     }
 }

@@ -19,7 +19,6 @@ use rustix::fs::{CWD, FlockOperation, RenameFlags, renameat_with};
 use super::conversion::convert;
 use super::postgres::{LIVE, major_of_data, newest, of_version, remove_partial_copies};
 use super::{ServerSettings, lock};
-use crate::sandbox::size;
 
 /// Space for the catalogs and the write-ahead log of the new version, in addition to the copy.
 const OVERHEAD_BYTES: u64 = 100 << 20;
@@ -59,7 +58,7 @@ fn check(data: &Path) -> io::Result<()> {
             "PostgreSQL {from} is the newest version on its machine: install a newer one first"
         )));
     }
-    let needed = size(&data.join(LIVE)).saturating_add(OVERHEAD_BYTES);
+    let needed = host::directory_size(&data.join(LIVE)).saturating_add(OVERHEAD_BYTES);
     let free = free_bytes(data).map_or(u64::MAX, |free| free.saturating_sub(DISK_KEPT_BYTES));
     if free < needed {
         return Err(io::Error::other(format!(

@@ -45,6 +45,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "static-site",
         ],
     ),
+    ("service-tools", &["common", "host"]),
     ("static-site", &["common", "host"]),
     ("router", &["common", "host", "logs", "pacemaker-client"]),
     (
@@ -69,6 +70,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "pacemaker",
             "pacemaker-client",
             "project",
+            "service-tools",
             "static-site",
         ],
     ),
@@ -109,7 +111,7 @@ const IMPURE: [&str; 22] = [
 
 /// Outside crates that belong to a few of ours, each with them.
 const CONFINED: [(&str, &[&str]); 6] = [
-    ("clap", &["paasmaker"]),
+    ("clap", &["paasmaker", "service-tools"]),
     ("clap_complete", &["paasmaker"]),
     ("clap_mangen", &["paasmaker"]),
     ("anyhow", &["agent", "integration"]),

@@ -114,7 +114,7 @@ fn measure(data: &Path) -> DiskMeasurement {
     parts.extend(
         entries(data.join("pacemaker/log-copies")).filter_map(|copies| {
             let application = copies.file_name().to_str()?.parse().ok()?;
-            let bytes = heart::directory_size(&copies.path());
+            let bytes = host::directory_size(&copies.path());
             Some((
                 DiskPart::OldLogs(common::id::ApplicationId(application)),
                 bytes,
@@ -123,7 +123,7 @@ fn measure(data: &Path) -> DiskMeasurement {
     );
     DiskMeasurement {
         fill: heart::disk_fill(data),
-        total: heart::directory_size(data),
+        total: host::directory_size(data),
         parts,
     }
 }

@@ -8,7 +8,7 @@ use flate2::write::GzEncoder;
 
 use super::database::{Database, wait};
 use super::failed;
-use crate::error::CommandError;
+use crate::error::ToolError;
 
 /// A query for the search path, if it was changed, because functions in indexes and constraints may need it; and for
 /// the tables of extensions that the application may not read.
@@ -32,7 +32,7 @@ struct Export {
 }
 
 impl Export {
-    fn of(database: &Database) -> Result<Self, CommandError> {
+    fn of(database: &Database) -> Result<Self, ToolError> {
         let words = database.kind.client.export;
         let mut program = database.command(words);
         let mut first = String::new();
@@ -62,7 +62,7 @@ impl Export {
 }
 
 /// Writes a dump to standard output.
-pub(super) fn export(database: &Database) -> Result<(), CommandError> {
+pub(super) fn export(database: &Database) -> Result<(), ToolError> {
     let Export { first, program } = Export::of(database)?;
     let mut output = io::stdout().lock();
     let written = output
@@ -73,7 +73,7 @@ pub(super) fn export(database: &Database) -> Result<(), CommandError> {
 }
 
 /// Writes a compressed dump to standard output.
-pub(super) fn back_up(database: &Database) -> Result<(), CommandError> {
+pub(super) fn back_up(database: &Database) -> Result<(), ToolError> {
     let Export { first, mut program } = Export::of(database)?;
     let mut child = database.spawn(program.stdout(Stdio::piped()))?;
     let dump = child.stdout.take();
@@ -89,6 +89,6 @@ pub(super) fn back_up(database: &Database) -> Result<(), CommandError> {
     copied.map_err(|error| unwritten(&error))
 }
 
-fn unwritten(error: &io::Error) -> CommandError {
+fn unwritten(error: &io::Error) -> ToolError {
     failed(format!("could not write the dump: {error}"))
 }

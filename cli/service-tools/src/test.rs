@@ -6,13 +6,13 @@ use common::api::backups::TestDepth;
 
 use super::database::Database;
 use super::{failed, import};
-use crate::error::CommandError;
+use crate::error::ToolError;
 
 /// The tables whose rows one query counts. The query is an argument of a program, which may have 128 KiB.
 const TABLES_AT_ONCE: usize = 200;
 
 /// Restores standard input, and prints the contents.
-pub(super) fn restore(database: &Database, depth: TestDepth) -> Result<(), CommandError> {
+pub(super) fn restore(database: &Database, depth: TestDepth) -> Result<(), ToolError> {
     if database.is_live {
         return Err(failed("a test needs an empty database: give `--database`"));
     }
@@ -24,12 +24,12 @@ pub(super) fn restore(database: &Database, depth: TestDepth) -> Result<(), Comma
         let rows = tables
             .chunks(TABLES_AT_ONCE)
             .map(|some| rows(database, some));
-        counts.push((rows.sum::<Result<u64, CommandError>>()?, "row"));
+        counts.push((rows.sum::<Result<u64, ToolError>>()?, "row"));
     }
     print_contents(&counts)
 }
 
-fn rows(database: &Database, tables: &[&str]) -> Result<u64, CommandError> {
+fn rows(database: &Database, tables: &[&str]) -> Result<u64, ToolError> {
     let counts = tables
         .iter()
         .map(|table| format!("(SELECT count(*) FROM {table})"));
@@ -46,7 +46,7 @@ fn rows(database: &Database, tables: &[&str]) -> Result<u64, CommandError> {
 }
 
 /// Prints the line that the leader records: `12 tables, 1 row`.
-pub(super) fn print_contents(counts: &[(u64, &str)]) -> Result<(), CommandError> {
+pub(super) fn print_contents(counts: &[(u64, &str)]) -> Result<(), ToolError> {
     let words = counts.iter().map(|(count, noun)| {
         let plural = if *count == 1 { "" } else { "s" };
         format!("{count} {noun}{plural}")

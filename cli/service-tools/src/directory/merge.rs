@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use super::kept::{OWNER, carry};
 use super::not_replaced;
 use super::sqlite::{COMPANIONS, is_database, with_ending};
-use crate::error::CommandError;
-use crate::service::client::failed;
+use crate::error::ToolError;
+use crate::failed;
 
 /// Moves everything in `new` into `live`. What that replaces is in `aside` afterwards. Directories that exist already keep
 /// their modes and their other files.
-pub(super) fn merge(new: &Path, live: &Path, aside: &Path) -> Result<(), CommandError> {
+pub(super) fn merge(new: &Path, live: &Path, aside: &Path) -> Result<(), ToolError> {
     let names = names_to_move(new, live)?;
     let mut moved = MovedPaths::default();
     for (number, name) in names.iter().enumerate() {
@@ -27,7 +27,7 @@ pub(super) fn merge(new: &Path, live: &Path, aside: &Path) -> Result<(), Command
 }
 
 /// The files in `new`, and the directories that `live` does not have.
-fn names_to_move(new: &Path, live: &Path) -> Result<Vec<PathBuf>, CommandError> {
+fn names_to_move(new: &Path, live: &Path) -> Result<Vec<PathBuf>, ToolError> {
     let (mut names, mut open) = (Vec::new(), vec![PathBuf::new()]);
     while let Some(directory) = open.pop() {
         for entry in fs::read_dir(new.join(&directory)).map_err(not_replaced)? {

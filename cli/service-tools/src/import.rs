@@ -13,7 +13,7 @@ use super::dump::{self, CopyError, Rules, SchemaOnly};
 use super::failed;
 use super::failure::ClientFailure;
 use super::input::{self, DumpFile};
-use crate::error::{CommandError, code};
+use crate::error::ToolError;
 
 /// Converts an archive of `pg_dump` into SQL.
 const UNPACK: &[&str] = &[
@@ -39,12 +39,12 @@ const EMPTY_MYSQL: &str = "SELECT 'SET FOREIGN_KEY_CHECKS = 0, lock_wait_timeout
 const REMARKS: [&str; 3] = ["Error (Code ", "Note (Code ", "Warning (Code "];
 
 /// Adds the data from standard input to the database.
-pub(super) fn import(database: &Database) -> Result<(), CommandError> {
+pub(super) fn import(database: &Database) -> Result<(), ToolError> {
     load(database, "", TestDepth::Full)
 }
 
 /// Replaces everything in the database with the data from standard input.
-pub(super) fn restore(database: &Database) -> Result<(), CommandError> {
+pub(super) fn restore(database: &Database) -> Result<(), ToolError> {
     match database.protocol {
         _ if !database.is_live => load(database, "", TestDepth::Full),
         "mysql" => load(
@@ -57,7 +57,7 @@ pub(super) fn restore(database: &Database) -> Result<(), CommandError> {
 }
 
 /// Executes the SQL from standard input, after these statements.
-pub(super) fn load(database: &Database, first: &str, depth: TestDepth) -> Result<(), CommandError> {
+pub(super) fn load(database: &Database, first: &str, depth: TestDepth) -> Result<(), ToolError> {
     let protocol = database.protocol;
     let input = input::open(io::stdin(), protocol).map_err(|error| refused(error.to_string()))?;
     let sql = match input {
@@ -101,7 +101,7 @@ struct Client<'a> {
 }
 
 impl Client<'_> {
-    fn run(mut self, mut rules: impl Rules, sql: impl Read) -> Result<(), CommandError> {
+    fn run(mut self, mut rules: impl Rules, sql: impl Read) -> Result<(), ToolError> {
         let program = self.program.stdin(Stdio::piped());
         let program = program.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = self.database.spawn(program)?;
@@ -175,7 +175,7 @@ fn hand_on(mut from: impl BufRead) -> io::Result<Option<String>> {
     Ok(None)
 }
 
-fn joined<T>(thread: JoinHandle<io::Result<T>>) -> Result<T, CommandError> {
+fn joined<T>(thread: JoinHandle<io::Result<T>>) -> Result<T, ToolError> {
     let result = thread.join();
     result
         .map_err(|_| failed("a thread panicked"))?
@@ -188,11 +188,11 @@ fn tell(note: &str) {
     writeln!(io::stderr(), "note: {note}").ok();
 }
 
-fn refused(why: impl Into<String>) -> CommandError {
-    CommandError::new(code::FAILED, "import the dump", why)
+fn refused(why: impl Into<String>) -> ToolError {
+    ToolError::new("import the dump", why)
 }
 
-fn broken(error: &io::Error) -> CommandError {
+fn broken(error: &io::Error) -> ToolError {
     refused(format!(
         "lost the connection to the database's client: {error}"
     ))
@@ -202,7 +202,7 @@ fn broken(error: &io::Error) -> CommandError {
 fn unpack(
     database: &Database,
     mut archive: impl Read + Send + 'static,
-) -> Result<UnpackedArchive, CommandError> {
+) -> Result<UnpackedArchive, ToolError> {
     let mut program = database.command(UNPACK);
     program
         .stdin(Stdio::piped())

@@ -14,7 +14,7 @@ use super::archive::{self, Part};
 use super::kept::KeptFiles;
 use super::merge::merge;
 use super::sqlite::Copies;
-use crate::error::CommandError;
+use crate::error::ToolError;
 
 /// Writes files with their names as content.
 fn write(directory: &Path, names: &[&str]) {
@@ -42,7 +42,7 @@ fn pack(directory: &Path) -> Vec<u8> {
     archive
 }
 
-fn never(_: &Path) -> Result<(), CommandError> {
+fn never(_: &Path) -> Result<(), ToolError> {
     unreachable!("nothing is unpacked twice")
 }
 
@@ -157,7 +157,7 @@ fn restore_replaces_read_only_folders_and_changes_nothing_if_a_step_fails() {
     });
     let (failed, files) = failing.join().unwrap();
 
-    assert!(failed.unwrap_err().why.contains("Permission denied"));
+    assert!(failed.unwrap_err().reason.contains("Permission denied"));
     assert_eq!(names(&live), ["new", "of-root"]);
     assert_eq!(names(files.kept(2).parent().unwrap()), ["1"]);
 }
@@ -215,7 +215,7 @@ fn archive_keeps_modes_times_links_and_holes_and_is_refused_wherever_it_is_cut_o
     let end = plain.iter().rposition(|byte| *byte != 0).unwrap();
     let cut = &plain[..end.next_multiple_of(512)];
     let refused = archive::unpack(cut, tempfile::tempdir().unwrap().path()).unwrap_err();
-    assert!(refused.why.contains("incomplete"), "{}", refused.why);
+    assert!(refused.reason.contains("incomplete"), "{}", refused.reason);
 }
 
 #[test]
@@ -249,7 +249,11 @@ fn import_changes_only_what_the_archive_names() {
     fs::remove_dir_all(&new).unwrap();
     write(&new, &["another", "both"]);
     let refused = merge(&new, &live, &aside).unwrap_err();
-    assert!(refused.why.contains("`both` is a file"), "{}", refused.why);
+    assert!(
+        refused.reason.contains("`both` is a file"),
+        "{}",
+        refused.reason
+    );
     assert_eq!(names(&live), ["added", "both", "kept", "link", "site.db"]);
 }
 

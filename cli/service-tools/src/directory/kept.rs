@@ -24,7 +24,7 @@ use host::remove_if_present;
 use rustix::fs::{FlockOperation, flock, syncfs};
 
 use super::not_replaced;
-use crate::error::CommandError;
+use crate::error::ToolError;
 
 /// The number for replaced files that are deleted immediately.
 const UNWANTED: u64 = 0;
@@ -90,8 +90,8 @@ impl KeptFiles {
     /// Lets `fill` use an empty directory, which is deleted afterwards.
     pub(super) fn with_scratch(
         &self,
-        fill: impl FnOnce(&Path) -> Result<(), CommandError>,
-    ) -> Result<(), CommandError> {
+        fill: impl FnOnce(&Path) -> Result<(), ToolError>,
+    ) -> Result<(), ToolError> {
         let scratch = self.replaced.join(PARTIAL);
         remove_if_present(&scratch).map_err(not_replaced)?;
         fs::create_dir(&scratch).map_err(not_replaced)?;
@@ -106,8 +106,8 @@ impl KeptFiles {
     pub(super) fn restore(
         &self,
         number: u64,
-        fill: impl FnOnce(&Path) -> Result<(), CommandError>,
-    ) -> Result<(), CommandError> {
+        fill: impl FnOnce(&Path) -> Result<(), ToolError>,
+    ) -> Result<(), ToolError> {
         let [new, entering] = [NEW, ENTERING].map(|state| self.state(number, state));
         if !self.kept(number).exists() && !new.exists() && !entering.exists() {
             self.fill(number, &new, fill)?;
@@ -119,8 +119,8 @@ impl KeptFiles {
     pub(super) fn load(
         &self,
         number: u64,
-        fill: impl FnOnce(&Path) -> Result<(), CommandError>,
-    ) -> Result<(), CommandError> {
+        fill: impl FnOnce(&Path) -> Result<(), ToolError>,
+    ) -> Result<(), ToolError> {
         let kept = self.kept(number);
         if !kept.exists() {
             self.fill(number, &kept, fill)?;
@@ -133,8 +133,8 @@ impl KeptFiles {
         &self,
         number: u64,
         target: &Path,
-        fill: impl FnOnce(&Path) -> Result<(), CommandError>,
-    ) -> Result<(), CommandError> {
+        fill: impl FnOnce(&Path) -> Result<(), ToolError>,
+    ) -> Result<(), ToolError> {
         let partial = self.state(number, PARTIAL);
         remove_if_present(&partial).map_err(not_replaced)?;
         fs::create_dir(&partial).map_err(not_replaced)?;
@@ -150,8 +150,8 @@ impl KeptFiles {
     /// Like [`restore`](Self::restore), but deletes the old files.
     pub(super) fn replace(
         &self,
-        fill: impl FnOnce(&Path) -> Result<(), CommandError>,
-    ) -> Result<(), CommandError> {
+        fill: impl FnOnce(&Path) -> Result<(), ToolError>,
+    ) -> Result<(), ToolError> {
         self.discard(UNWANTED).map_err(not_replaced)?;
         self.restore(UNWANTED, fill)?;
         self.discard(UNWANTED).map_err(not_replaced)

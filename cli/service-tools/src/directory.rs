@@ -16,7 +16,6 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use heart::sandbox::size;
 use host::remove_if_present;
 
 use self::archive::Part;
@@ -24,12 +23,12 @@ use self::kept::{KeptFiles, carry, sync};
 use self::sqlite::Copies;
 use super::test::print_contents;
 use super::{ClientTask, DataBeside, failed};
-use crate::error::CommandError;
+use crate::error::ToolError;
 
 /// The directory for data that arrives from another machine. No service can have this name.
 const ARRIVING: &str = "@arriving";
 
-pub(super) fn run(task: ClientTask, path: &Path, beside: &DataBeside) -> Result<(), CommandError> {
+pub(super) fn run(task: ClientTask, path: &Path, beside: &DataBeside) -> Result<(), ToolError> {
     match (task, beside.with, beside.keep) {
         (ClientTask::Shell, copy, _) => {
             let copy = copy.map(|number| open(path).map(|files| files.kept(number)));
@@ -72,7 +71,7 @@ pub(super) fn run(task: ClientTask, path: &Path, beside: &DataBeside) -> Result<
 }
 
 /// Packs or unpacks all directories of an application, and the files that restores replaced.
-pub(super) fn run_all(task: ClientTask, paths: &[PathBuf]) -> Result<(), CommandError> {
+pub(super) fn run_all(task: ClientTask, paths: &[PathBuf]) -> Result<(), ToolError> {
     let first = paths.first();
     let first = first.ok_or_else(|| failed("the application has no directory service"))?;
     let replaced = open(first)?.all_replaced();
@@ -96,7 +95,7 @@ pub(super) fn run_all(task: ClientTask, paths: &[PathBuf]) -> Result<(), Command
     sync(&replaced).map_err(|error| failed(format!("could not write to the disk: {error}")))
 }
 
-fn back_up(path: &Path) -> Result<(), CommandError> {
+fn back_up(path: &Path) -> Result<(), ToolError> {
     let part = Part::all_of(path);
     let mut copies = Copies::new().map_err(not_copied)?;
     match copies.add_databases_of(&part).first() {
@@ -110,7 +109,7 @@ fn back_up(path: &Path) -> Result<(), CommandError> {
 }
 
 /// Replaces only the files that are in the archive.
-fn import(path: &Path) -> Result<(), CommandError> {
+fn import(path: &Path) -> Result<(), ToolError> {
     let files = open(path)?;
     files.with_scratch(|scratch| {
         let [new, old] = ["new", "old"].map(|name| scratch.join(name));
@@ -122,7 +121,7 @@ fn import(path: &Path) -> Result<(), CommandError> {
 }
 
 /// Puts the files from another machine in place. They replace any that are left here from an earlier move.
-fn arrive(arriving: &Path, paths: &[PathBuf]) -> Result<(), CommandError> {
+fn arrive(arriving: &Path, paths: &[PathBuf]) -> Result<(), ToolError> {
     let mut replaced = PathBuf::new();
     for path in paths {
         let files = open(path)?;
@@ -139,7 +138,7 @@ fn arrive(arriving: &Path, paths: &[PathBuf]) -> Result<(), CommandError> {
     remove_if_present(arriving).map_err(not_replaced)
 }
 
-fn unpack(directory: &Path) -> Result<(), CommandError> {
+fn unpack(directory: &Path) -> Result<(), ToolError> {
     archive::unpack(io::stdin().lock(), directory)
 }
 
@@ -159,12 +158,16 @@ fn count_files(directory: &Path) -> io::Result<u64> {
     Ok(count)
 }
 
-fn open(path: &Path) -> Result<KeptFiles, CommandError> {
+fn open(path: &Path) -> Result<KeptFiles, ToolError> {
     KeptFiles::open(path).map_err(|error| failed(format!("could not open the directory: {error}")))
 }
 
-fn tell_size(files: &KeptFiles, number: u64) -> Result<(), CommandError> {
-    let told = writeln!(io::stdout(), "{}", size(&files.kept(number)));
+fn tell_size(files: &KeptFiles, number: u64) -> Result<(), ToolError> {
+    let told = writeln!(
+        io::stdout(),
+        "{}",
+        host::directory_size(&files.kept(number))
+    );
     told.map_err(|error| {
         failed(format!(
             "could not write the size of the old files: {error}"
@@ -173,12 +176,12 @@ fn tell_size(files: &KeptFiles, number: u64) -> Result<(), CommandError> {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "as `map_err` gives it")]
-fn not_copied(error: io::Error) -> CommandError {
+fn not_copied(error: io::Error) -> ToolError {
     failed(format!("could not copy the SQLite databases: {error}"))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "as `map_err` gives it")]
-fn not_replaced(error: io::Error) -> CommandError {
+fn not_replaced(error: io::Error) -> ToolError {
     failed(format!("could not replace the files: {error}"))
 }
 

@@ -10,7 +10,7 @@ use common::manifest::service::{DatabaseKind, loaded_database};
 use serde_json::{Map, Value};
 
 use super::{ClientTask, export, failed, import, test};
-use crate::error::CommandError;
+use crate::error::ToolError;
 
 /// A database, as `PM_SERVICES` has it.
 pub(super) struct Database {
@@ -52,7 +52,7 @@ impl Database {
         }
     }
 
-    pub(super) fn run(&self, task: ClientTask) -> Result<(), CommandError> {
+    pub(super) fn run(&self, task: ClientTask) -> Result<(), ToolError> {
         match task {
             ClientTask::Shell => Err(self.become_program(self.command(self.kind.client.shell))),
             ClientTask::Url => self.tell_url(),
@@ -93,25 +93,25 @@ impl Database {
         command
     }
 
-    pub(super) fn not_started(&self, program: &str, error: &io::Error) -> CommandError {
+    pub(super) fn not_started(&self, program: &str, error: &io::Error) -> ToolError {
         let package = self.kind.client.package;
         failed(format!("could not start {program} on the node: {error}")).next(format!(
             "install it on all nodes with a heart: apt-get install {package}"
         ))
     }
 
-    pub(super) fn become_program(&self, mut command: Command) -> CommandError {
+    pub(super) fn become_program(&self, mut command: Command) -> ToolError {
         let error = command.exec();
         self.not_started(&command.get_program().to_string_lossy(), &error)
     }
 
-    pub(super) fn spawn(&self, command: &mut Command) -> Result<Child, CommandError> {
+    pub(super) fn spawn(&self, command: &mut Command) -> Result<Child, ToolError> {
         let child = command.spawn();
         child.map_err(|error| self.not_started(&command.get_program().to_string_lossy(), &error))
     }
 
     /// Executes a query, and returns the rows.
-    pub(super) fn ask(&self, question: &str) -> Result<String, CommandError> {
+    pub(super) fn ask(&self, question: &str) -> Result<String, ToolError> {
         let [words @ .., option] = self.kind.client.query else {
             return Err(failed("the service does not support queries"));
         };
@@ -125,13 +125,13 @@ impl Database {
     }
 
     /// Prints the URL, which `pm service tunnel` needs.
-    fn tell_url(&self) -> Result<(), CommandError> {
+    fn tell_url(&self) -> Result<(), ToolError> {
         let told = writeln!(io::stdout(), "{}", self.text("url"));
         told.map_err(|error| failed(error.to_string()))
     }
 
     /// Connects standard input and output to the server.
-    fn connect(&self) -> Result<(), CommandError> {
+    fn connect(&self) -> Result<(), ToolError> {
         let (host, port) = (self.text("hostname"), self.text("port"));
         let broken = |error: io::Error| failed(format!("{host}:{port}: {error}"));
         let port = port
@@ -161,7 +161,7 @@ fn copy(from: &mut impl Read, to: &mut impl io::Write) -> io::Result<()> {
 }
 
 /// Waits for a program that prints its own errors.
-pub(super) fn wait(program: &str, child: &mut Child) -> Result<(), CommandError> {
+pub(super) fn wait(program: &str, child: &mut Child) -> Result<(), ToolError> {
     let status = child.wait().map_err(|error| failed(error.to_string()))?;
     if status.success() {
         return Ok(());

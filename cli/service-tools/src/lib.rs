@@ -5,6 +5,7 @@
 mod database;
 mod directory;
 mod dump;
+mod error;
 mod export;
 mod failure;
 mod import;
@@ -20,11 +21,11 @@ use common::manifest::service::KINDS;
 use serde_json::{Map, Value};
 
 use self::database::Database;
-use crate::error::{CommandError, code};
+pub use crate::error::ToolError;
 
 /// Arguments of `pm service client`.
 #[derive(Debug, Args)]
-pub(crate) struct ClientArguments {
+pub struct ClientArguments {
     /// What to do with the service.
     #[arg(value_enum)]
     task: ClientTask,
@@ -36,7 +37,7 @@ pub(crate) struct ClientArguments {
 
 /// A task for the client of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum ClientTask {
+pub enum ClientTask {
     /// Open an interactive shell.
     Shell,
     /// Write all data.
@@ -90,7 +91,10 @@ enum Service {
 }
 
 /// Runs a task on a service, or on other data next to its live data.
-pub(crate) fn run(arguments: &ClientArguments) -> Result<(), CommandError> {
+///
+/// # Errors
+/// If the application has no such service, or the task fails.
+pub fn run(arguments: &ClientArguments) -> Result<(), ToolError> {
     let ClientArguments {
         task,
         service,
@@ -119,19 +123,19 @@ pub(crate) fn run(arguments: &ClientArguments) -> Result<(), CommandError> {
     }
 }
 
-fn failed(why: impl Into<String>) -> CommandError {
-    CommandError::new(code::FAILED, "use the service", why)
+fn failed(why: impl Into<String>) -> ToolError {
+    ToolError::new("use the service", why)
 }
 
 /// The services that the application has.
-fn services() -> Result<Map<String, Value>, CommandError> {
+fn services() -> Result<Map<String, Value>, ToolError> {
     let services = std::env::var("PM_SERVICES").unwrap_or_default();
     serde_json::from_str(&services)
         .map_err(|_| failed("this command only works inside an application"))
 }
 
 /// The paths of all directory services on this node.
-fn directories() -> Result<Vec<PathBuf>, CommandError> {
+fn directories() -> Result<Vec<PathBuf>, ToolError> {
     let services = services()?;
     let paths = services.values().filter_map(|credentials| {
         let is_directory = credentials.get("protocol")?.as_str()? == "directory";
@@ -142,7 +146,7 @@ fn directories() -> Result<Vec<PathBuf>, CommandError> {
 }
 
 /// The service with this name, or the only database that supports the task.
-fn find(task: ClientTask, wanted: Option<&ServiceName>) -> Result<Service, CommandError> {
+fn find(task: ClientTask, wanted: Option<&ServiceName>) -> Result<Service, ToolError> {
     let services = services()?;
     let services = services.into_iter().filter_map(|(name, credentials)| {
         let Value::Object(credentials) = credentials else {

@@ -16,8 +16,8 @@ use flate2::write::GzEncoder;
 use rustix::fs::fstatvfs;
 
 use super::sqlite::Copies;
-use crate::error::CommandError;
-use crate::service::client::failed;
+use crate::error::ToolError;
+use crate::failed;
 
 /// The first bytes of gzip files.
 const GZIP: &[u8] = &[0x1f, 0x8b];
@@ -64,7 +64,7 @@ pub(super) fn pack(
     parts: &[Part],
     copies: &Copies,
     output: impl io::Write,
-) -> Result<(), CommandError> {
+) -> Result<(), ToolError> {
     let mut command = tar();
     command.args(["--create", "--sparse", "--anchored", "--no-wildcards"]);
     command.arg(format!("--exclude={LEFT_OVER}"));
@@ -88,7 +88,7 @@ pub(super) fn pack(
 }
 
 /// Unpacks an archive into an empty directory. Fails if the archive is incomplete.
-pub(super) fn unpack(input: impl Read, directory: &Path) -> Result<(), CommandError> {
+pub(super) fn unpack(input: impl Read, directory: &Path) -> Result<(), ToolError> {
     let unread = |error: io::Error| match error.kind() {
         io::ErrorKind::UnexpectedEof => failed(INCOMPLETE),
         _ => failed(format!("could not read the archive: {error}")),
@@ -155,7 +155,7 @@ fn option(name: &str, path: &Path) -> OsString {
 }
 
 /// Fails before the disk is full, because the application needs space too.
-fn check_room(disk: &File) -> Result<(), CommandError> {
+fn check_room(disk: &File) -> Result<(), ToolError> {
     let found = fstatvfs(disk)
         .map_err(|error| failed(format!("could not measure the free disk space: {error}")))?;
     if found.f_bavail.saturating_mul(found.f_frsize) > DISK_KEPT_BYTES {
@@ -173,7 +173,7 @@ struct TarProcess {
 }
 
 impl TarProcess {
-    fn start(command: &mut Command) -> Result<Self, CommandError> {
+    fn start(command: &mut Command) -> Result<Self, ToolError> {
         let started = command.stderr(Stdio::piped()).spawn();
         let mut child = started.map_err(|error| failed(format!("could not start tar: {error}")))?;
         let errors = child.stderr.take();
@@ -182,7 +182,7 @@ impl TarProcess {
     }
 
     /// Waits for the end. If the exit code is not in `fine`, the last message is the reason.
-    fn end(mut self, fine: &[i32]) -> Result<(), CommandError> {
+    fn end(mut self, fine: &[i32]) -> Result<(), ToolError> {
         let ended = self.child.wait();
         let status = ended.map_err(|error| failed(format!("could not wait for tar: {error}")))?;
         let said = self.said.take().and_then(|said| said.join().ok());

@@ -1,0 +1,47 @@
+//! The size of a directory.
+
+use std::fs;
+use std::path::Path;
+
+/// The disk space of all files below a directory, without following links.
+#[must_use]
+pub fn directory_size(directory: &Path) -> u64 {
+    use std::os::unix::fs::MetadataExt as _;
+    /// The unit of `st_blocks`.
+    const BLOCK: u64 = 512;
+    let mut open = vec![directory.to_owned()];
+    let mut bytes = 0_u64;
+    while let Some(directory) = open.pop() {
+        // Files that vanish meanwhile are skipped.
+        for entry in fs::read_dir(&directory).into_iter().flatten().flatten() {
+            let Ok(metadata) = entry.metadata() else {
+                continue;
+            };
+            bytes = bytes.saturating_add(metadata.blocks().saturating_mul(BLOCK));
+            if metadata.is_dir() {
+                open.push(entry.path());
+            }
+        }
+    }
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_are_counted_and_links_are_not_followed() {
+        let place = tempfile::tempdir().unwrap();
+        let [own, other] = ["own/deep", "other"].map(|name| place.path().join(name));
+        fs::create_dir_all(&own).unwrap();
+        fs::create_dir(&other).unwrap();
+        fs::write(own.join("file"), vec![1; 100_000]).unwrap();
+        fs::write(other.join("file"), vec![1; 1_000_000]).unwrap();
+        std::os::unix::fs::symlink(&other, own.join("link")).unwrap();
+
+        let found = directory_size(&place.path().join("own"));
+
+        assert!((100_000..500_000).contains(&found), "{found}");
+    }
+}
