@@ -65,10 +65,14 @@ pub(crate) fn run(arguments: AgentArguments, output: Output) -> Result<(), Comma
     let directory = NodeDirectory::lock(&directory)?;
     let log = directory.log();
     let announce = |node: &RunningNode| announce(node, output);
+    let options = agent::NodeOptions {
+        settings,
+        manual: crate::embedded_manual::MANUAL,
+    };
     process::run(
         &log,
         verbose,
-        agent::run(directory, settings, given, announce),
+        agent::run(directory, options, given, announce),
     )
 }
 

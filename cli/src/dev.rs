@@ -122,6 +122,7 @@ fn settings(arguments: &DevArguments, data: &DataDirectory) -> Settings {
             .iter()
             .map(|tag| (tag.key.clone(), tag.value.clone()))
             .collect(),
+        manual: crate::embedded_manual::MANUAL,
         zone: arguments.zone.clone(),
         sandboxes: NodeSettings::from(arguments.sandboxes.clone())
             .sandboxes(vec![data.path().to_owned()]),

@@ -20,6 +20,7 @@ mod delete;
 mod deploy;
 mod dev;
 mod domain;
+mod embedded_manual;
 mod env;
 mod error;
 mod follow;

@@ -10,13 +10,14 @@ use common::id::HostPattern;
 use common::node::NodeDescription;
 use common::public_url::RouterPorts;
 use pacemaker_client::tls::Tls;
+use pacemaker_console::Manual;
 use pacemaker_core::cluster::CLUSTER_HOSTNAME_MAX_BYTES;
 use pacemaker_core::command::JoinTokenRecord;
+use pacemaker_core::records::cluster::ClusterSettings;
 
 use crate::authority::Authority;
 use crate::crash_point::CrashPoint;
 use crate::wall_clock::WallClock;
-use pacemaker_core::records::cluster::ClusterSettings;
 
 /// The shortest token that is accepted, in characters: 16 bytes in hexadecimal.
 const TOKEN_MIN_CHARACTERS: usize = 32;
@@ -67,6 +68,8 @@ pub struct Config {
     pub ssh: Option<SocketAddr>,
     /// The version of this program, as `pm --version` prints it.
     pub version: &'static str,
+    /// The manual that the console serves.
+    pub manual: Manual,
     /// The clock for crons; only tests change it.
     pub wall_clock: WallClock,
     /// Where the process kills itself; only for tests.
@@ -130,6 +133,7 @@ impl Config {
             ssh: None,
             version: env!("CARGO_PKG_VERSION"),
             wall_clock: WallClock::system(),
+            manual: Manual::default(),
             crash_at: None,
         }
     }

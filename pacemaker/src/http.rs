@@ -298,13 +298,14 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
 }
 
 /// The API and the console, which is a client of it.
-pub(crate) fn routes(api: &Arc<Api>) -> Router {
+pub(crate) fn routes(api: &Arc<Api>, manual: pacemaker_console::Manual) -> Router {
     let router = router(api);
     let proposer = api.proposer.clone();
     let console = pacemaker_console::routes(pacemaker_console::Console {
         api: router.clone(),
         changes: api.replica.changes(),
         is_led: Box::new(move || proposer.is_led()),
+        manual,
         problems: pacemaker_console::Problems::default(),
         shutdown: api.shutdown.clone(),
         has_tls: api.tls.is_some(),

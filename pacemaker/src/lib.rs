@@ -99,6 +99,7 @@ pub use crate::identity::IdentityError;
 pub use crate::raft::{LostMember, OpenError, ProposeError, RecoveryError, Survivor};
 pub use crate::start::{Running, start};
 pub use crate::wall_clock::WallClock;
+pub use pacemaker_console::Manual;
 pub use pacemaker_core::check_spec;
 pub use pacemaker_core::command::JoinTokenRecord;
 

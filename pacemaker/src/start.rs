@@ -210,6 +210,7 @@ async fn start_with(
     tasks.spawn(ssh::serve(config.ssh, api.one_offs.clone(), stop.clone()));
     let running = group.spawn(&mut tasks, proposer, &stop);
     tasks.spawn(blobs.run(Arc::clone(replica), proposer.clone(), stop.clone()));
+    let routes = http::routes(&api, config.manual);
     let beginning = tokio::spawn(begin(config, Arc::clone(&api), stop.clone()));
     let supervising = supervise(
         proposer.clone(),
@@ -220,7 +221,7 @@ async fn start_with(
         running,
     );
     Ok(Running {
-        routes: http::routes(&api),
+        routes,
         metrics: scraper::scraper(metrics.clone(), proposer, replica),
         finished: tokio::spawn(supervising),
     })

@@ -35,6 +35,8 @@ pub struct Settings {
     pub watch_window: Option<u64>,
     /// The tags of the machine.
     pub tags: std::collections::BTreeMap<String, serde_json::Value>,
+    /// The manual that the console serves.
+    pub manual: pacemaker::Manual,
     /// The zone of the machine.
     pub zone: Option<String>,
     /// How applications are isolated from each other.

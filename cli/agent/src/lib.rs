@@ -43,7 +43,7 @@ pub use directory::LockedDirectory;
 pub use error::{Error, Reason};
 pub use http::Port;
 pub use join::run as join;
-pub use node::RunningNode;
+pub use node::{NodeOptions, RunningNode};
 pub use node_directory::{
     InitialSettings, NodeAddresses, NodeDirectory, NodeRecord, running_node, stored_node,
 };

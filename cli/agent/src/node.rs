@@ -35,6 +35,15 @@ const ROUTER_DRAIN_LIMIT: Duration = Duration::from_secs(5);
 /// The directory of the agent's configuration, which may contain a join token.
 const CONFIGURATION: &str = "/etc/paasmaker";
 
+/// The inputs of a node that are not in its data directory.
+#[derive(Debug)]
+pub struct NodeOptions {
+    /// The settings of the command line and the configuration file.
+    pub settings: NodeSettings,
+    /// The manual that the console serves.
+    pub manual: pacemaker::Manual,
+}
+
 /// A node with running roles.
 #[derive(Debug)]
 pub struct RunningNode {
@@ -61,6 +70,7 @@ struct Start<'a> {
     program: PathBuf,
     /// Tells the heart when the machine's address changes.
     instance_address: Option<watch::Sender<IpAddr>>,
+    manual: pacemaker::Manual,
     starter: Starter<'a>,
 }
 
@@ -69,9 +79,10 @@ impl RunningNode {
     pub(crate) async fn start(
         directory: Arc<NodeDirectory>,
         identity: NodeIdentity,
-        settings: NodeSettings,
+        options: NodeOptions,
         roles: &mut Roles,
     ) -> Result<Self, Error> {
+        let NodeOptions { settings, manual } = options;
         let plan = plan(&directory, &identity, settings)?;
         let tls = Tls::new(identity)
             .map_err(|error| Error::new("use the node's identity", Reason::Identity(error)))?;
@@ -97,6 +108,7 @@ impl RunningNode {
             program: std::env::current_exe()
                 .map_err(|error| Error::new("find the pm executable", error))?,
             instance_address: None,
+            manual,
             starter: Starter {
                 port: Port::expecting(&names),
                 statistics,
@@ -224,6 +236,7 @@ impl Start<'_> {
             settings: founding.settings,
             ssh: self.plan.ssh,
             version: crate::VERSION,
+            manual: self.manual,
             wall_clock: pacemaker::WallClock::system(),
             crash_at: None,
         };

@@ -6,7 +6,7 @@ use pacemaker_client::tls::NodeIdentity;
 
 use crate::error::{Error, Reason};
 use crate::join;
-use crate::node::RunningNode;
+use crate::node::{NodeOptions, RunningNode};
 use crate::node_directory::NodeDirectory;
 use crate::process::Signals;
 use crate::roles::Roles;
@@ -22,7 +22,7 @@ use crate::shutdown;
 /// If the node cannot start, a role fails, or `announce` does.
 pub async fn run<E: From<Error>>(
     directory: NodeDirectory,
-    settings: NodeSettings,
+    mut options: NodeOptions,
     given: NodeSettings,
     announce: impl FnOnce(&RunningNode) -> Result<(), E>,
 ) -> Result<(), E> {
@@ -32,10 +32,10 @@ pub async fn run<E: From<Error>>(
     let starting = async {
         let identity = match directory.identity()? {
             Some(identity) => identity,
-            None => join_now(&directory, &settings, &given).await?,
+            None => join_now(&directory, &options.settings, &given).await?,
         };
-        let settings = settings.or(directory.record()?.given);
-        RunningNode::start(Arc::new(directory), identity, settings, &mut roles).await
+        options.settings = options.settings.or(directory.record()?.given);
+        RunningNode::start(Arc::new(directory), identity, options, &mut roles).await
     };
     let started = tokio::select! {
         node = starting => node.map(Some),

@@ -38,6 +38,7 @@ use tokio_util::sync::CancellationToken;
 use tower_http::compression::CompressionLayer;
 
 pub use crate::api_calls::LocalRead;
+pub use crate::pages::manual::Manual;
 pub use crate::problems::Problems;
 pub use crate::tails::Tails;
 pub use crate::tickets::Tickets;
@@ -50,6 +51,8 @@ pub struct Console {
     pub changes: watch::Receiver<Generation>,
     /// True if this pacemaker knows of a leader.
     pub is_led: Box<dyn Fn() -> bool + Send + Sync>,
+    /// The manual.
+    pub manual: Manual,
     /// The cached problems of the cluster.
     pub problems: Problems,
     /// Closes the connections of open pages.

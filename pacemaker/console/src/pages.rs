@@ -9,7 +9,7 @@ mod connect;
 mod entry;
 mod jobs;
 mod machines;
-mod manual;
+pub(crate) mod manual;
 mod people;
 mod provider;
 mod second_factor;

@@ -65,6 +65,7 @@ pub(crate) async fn node(arguments: &[String]) -> Fallible<()> {
         wall_clock: WallClock::system(),
         ssh: None,
         version: env!("CARGO_PKG_VERSION"),
+        manual: pacemaker::Manual::default(),
         crash_at: None,
     };
     pacemaker::run(config, listener, CancellationToken::new()).await?;

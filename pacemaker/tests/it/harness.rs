@@ -140,6 +140,7 @@ pub(crate) fn config(directory: &Path) -> Config {
         wall_clock: WallClock::system(),
         ssh: None,
         version: env!("CARGO_PKG_VERSION"),
+        manual: pacemaker::Manual::default(),
         crash_at: None,
     }
 }

@@ -192,6 +192,7 @@ impl Start<'_> {
                 .ssh_port
                 .map(|port| SocketAddr::new(self.api.ip(), port)),
             version: crate::VERSION,
+            manual: self.settings.manual,
             ..pacemaker::Config::alone(self.data.role("pacemaker"), self.api)
         };
         self.starter.pacemaker(config).await

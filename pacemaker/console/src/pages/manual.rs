@@ -2,6 +2,7 @@
 //!
 //! Its files have the same paths as in the repository, so their links work unchanged. Reading it needs no sign-in.
 
+use std::fmt;
 use std::sync::Arc;
 
 use axum::Router;
@@ -17,15 +18,30 @@ use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::page::{Page, Section, page};
 
-/// The path and contents of each file, from `build.rs`.
-static FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/manual.rs"));
+/// The path in the repository and the contents of each file of the manual.
+#[derive(Clone, Copy, Default)]
+pub struct Manual(pub &'static [(&'static str, &'static [u8])]);
+
+impl Manual {
+    fn file(self, path: &str) -> PageResult<&'static [u8]> {
+        let found = self.0.iter().find(|(known, _)| *known == path);
+        let bytes = found.map(|(_, bytes)| *bytes);
+        bytes.ok_or_else(Refusal::no_such_page)
+    }
+}
+
+impl fmt::Debug for Manual {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Manual").finish_non_exhaustive()
+    }
+}
 
 /// The list of all pages.
 const CONTENTS: &str = "/manual/README.md#the-manual";
 
 pub(super) fn routes() -> Router<Arc<Console>> {
-    let image = async |Path(name): Path<String>| {
-        let bytes = file(&format!("docs/images/{name}"));
+    let image = async |visitor: Visitor, Path(name): Path<String>| {
+        let bytes = visitor.console.manual.file(&format!("docs/images/{name}"));
         bytes.map(|bytes| ([(CONTENT_TYPE, "image/png")], bytes))
     };
     Router::new()
@@ -34,14 +50,8 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/manual/{*path}", page(show))
 }
 
-fn file(path: &str) -> PageResult<&'static [u8]> {
-    let found = FILES.iter().find(|(known, _)| *known == path);
-    let bytes = found.map(|(_, bytes)| *bytes);
-    bytes.ok_or_else(Refusal::no_such_page)
-}
-
-async fn show(_: Visitor, path: String, _: NoQuery) -> PageResult<Page> {
-    let text = String::from_utf8_lossy(file(&path)?);
+async fn show(visitor: Visitor, path: String, _: NoQuery) -> PageResult<Page> {
+    let text = String::from_utf8_lossy(visitor.console.manual.file(&path)?);
     let title = text.lines().next().unwrap_or_default();
     let page = Page::new(Section::Manual, title.trim_start_matches("# "));
     Ok(page.still(html! {
@@ -92,12 +102,18 @@ mod tests {
     use super::*;
     use crate::pages::application::{TABS, manual_of};
 
+    const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+
     /// Checks a link from a page in `directory`, which is empty or ends with a slash.
     fn check(directory: &str, link: &str) {
         let link = format!("{directory}{link}").replace("docs/../", "");
         let (path, anchor) = link.split_once('#').unwrap_or((&link, ""));
-        let bytes = file(path).unwrap_or_else(|_| panic!("{link} is not served"));
-        let html = || render(&String::from_utf8_lossy(bytes));
+        let is_served = path == "README.md" || path.starts_with("docs/");
+        let bytes = std::fs::read(format!("{REPOSITORY}/{path}"))
+            .ok()
+            .filter(|_| is_served);
+        let bytes = bytes.unwrap_or_else(|| panic!("{link} is not served"));
+        let html = || render(&String::from_utf8_lossy(&bytes));
         let is_found = anchor.is_empty() || html().contains(&format!("id=\"{anchor}\""));
         assert!(is_found, "{link} has no such section");
     }
@@ -125,12 +141,17 @@ mod tests {
 
     #[test]
     fn links_within_the_manual_lead_to_its_sections() {
-        for (path, bytes) in FILES.iter().filter(|(path, _)| path.ends_with(".md")) {
+        let files = std::fs::read_dir(format!("{REPOSITORY}/docs")).unwrap();
+        let paths = files.map(|file| format!("docs/{}", file.unwrap().file_name().display()));
+        let pages = paths.filter(|path| path.ends_with(".md"));
+
+        for path in pages.chain(["README.md".to_owned()]) {
+            let text = std::fs::read_to_string(format!("{REPOSITORY}/{path}")).unwrap();
             let directory = path.trim_end_matches(|found| found != '/');
-            for event in Parser::new_ext(&String::from_utf8_lossy(bytes), Options::ENABLE_TABLES) {
+            for event in Parser::new_ext(&text, Options::ENABLE_TABLES) {
                 match event {
                     Event::Start(Tag::Link { dest_url, .. }) if dest_url.starts_with('#') => {
-                        check(path, &dest_url);
+                        check(&path, &dest_url);
                     }
                     Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. })
                         if !dest_url.contains("://") =>

@@ -1,4 +1,4 @@
-//! Lists the files of the manual for `src/pages/manual.rs`, so that a new page is served without being registered.
+//! Lists the files of the manual for `src/embedded_manual.rs`, so that a new page is served without being registered.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
@@ -9,7 +9,7 @@ fn main() -> io::Result<()> {
             .map(PathBuf::from)
             .ok_or(io::ErrorKind::NotFound)
     };
-    let root = variable("CARGO_MANIFEST_DIR")?.join("../..");
+    let root = variable("CARGO_MANIFEST_DIR")?.join("..");
     let mut paths = vec![PathBuf::from("README.md")];
     for (directory, extension) in [("docs", "md"), ("docs/images", "png")] {
         for entry in fs::read_dir(root.join(directory))? {
@@ -21,11 +21,11 @@ fn main() -> io::Result<()> {
     }
     paths.sort();
     let entry = |path: &PathBuf| {
-        let file = format!("concat!(env!(\"CARGO_MANIFEST_DIR\"), \"/../../\", {path:?})");
+        let file = format!("concat!(env!(\"CARGO_MANIFEST_DIR\"), \"/../\", {path:?})");
         format!("({path:?}, include_bytes!({file})),")
     };
     let entries: String = paths.iter().map(entry).collect();
-    println!("cargo::rerun-if-changed=../../docs");
+    println!("cargo::rerun-if-changed=../docs");
     fs::write(
         variable("OUT_DIR")?.join("manual.rs"),
         format!("&[{entries}]"),
