@@ -51,6 +51,9 @@ pub(crate) struct Transport {
     authorization: Option<HeaderValue>,
 }
 
+/// Completes a request. It is a trait object, so that the retries are compiled once, and not for each endpoint.
+type BuildRequest<'a> = &'a (dyn Fn(RequestBuilder) -> RequestBuilder + Sync);
+
 /// How persistently to retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RetryPolicy {
@@ -125,12 +128,22 @@ impl Transport {
         method: Method,
         path: &str,
         effort: RetryPolicy,
-        build: impl Fn(RequestBuilder) -> RequestBuilder,
+        build: impl Fn(RequestBuilder) -> RequestBuilder + Sync,
+    ) -> Result<Response, Error> {
+        self.rounds(action, (&method, path), effort, &build).await
+    }
+
+    async fn rounds(
+        &self,
+        action: &'static str,
+        target: (&Method, &str),
+        effort: RetryPolicy,
+        build: BuildRequest<'_>,
     ) -> Result<Response, Error> {
         let until = Instant::now() + SETTLING_PATIENCE;
         let mut backoff = ROUND_BACKOFF;
         loop {
-            let answered = self.round(action, (&method, path), effort, &build).await;
+            let answered = self.round(action, target, effort, build).await;
             let is_settling = match &answered {
                 Ok(response) => response.status() == StatusCode::SERVICE_UNAVAILABLE,
                 // A single pacemaker that is unreachable may stay so; of several, another one will become leader.
@@ -151,7 +164,7 @@ impl Transport {
         action: &'static str,
         (method, path): (&Method, &str),
         effort: RetryPolicy,
-        build: &impl Fn(RequestBuilder) -> RequestBuilder,
+        build: BuildRequest<'_>,
     ) -> Result<Response, Error> {
         let http = self.http.current()?;
         let mut busy = None;
@@ -195,7 +208,7 @@ impl Transport {
         action: &'static str,
         method: &Method,
         path: &str,
-        build: &impl Fn(RequestBuilder) -> RequestBuilder,
+        build: BuildRequest<'_>,
     ) -> Result<Response, Error> {
         let endpoint = &stop.endpoint;
         let mut request = http

@@ -14,8 +14,8 @@ use futures_util::{StreamExt as _, stream};
 use http::header::{ACCEPT, HeaderMap, HeaderName, HeaderValue};
 use tokio::time::{Instant, sleep_until};
 
-use crate::api_calls::{PageResult, Visitor};
-use crate::page::Page;
+use crate::api_calls::Visitor;
+use crate::page::PageBuilder;
 
 /// Changes come in bursts, and no reader needs faster updates.
 const PAUSE: Duration = Duration::from_millis(700);
@@ -35,11 +35,7 @@ pub(crate) fn is_asked(headers: &HeaderMap) -> bool {
 }
 
 /// Sends the parts of the page that change, until the browser disconnects or loses access.
-pub(crate) fn answer<S, F>(visitor: Visitor, show: S) -> Response
-where
-    S: Fn(Visitor) -> F + Send + 'static,
-    F: Future<Output = PageResult<Page>> + Send + 'static,
-{
+pub(crate) fn answer(visitor: Visitor, show: PageBuilder) -> Response {
     let (sender, receiver) = tokio::sync::mpsc::channel(EVENTS_WAITING);
     let visitor = visitor.watching();
     tokio::spawn(async move {
@@ -80,11 +76,7 @@ fn pause_of_a_browser() -> Duration {
     Duration::from_millis(1000 + chance % 4000)
 }
 
-async fn follow<S, F>(visitor: Visitor, show: S, sender: &tokio::sync::mpsc::Sender<Event>)
-where
-    S: Fn(Visitor) -> F,
-    F: Future<Output = PageResult<Page>>,
-{
+async fn follow(visitor: Visitor, show: PageBuilder, sender: &tokio::sync::mpsc::Sender<Event>) {
     let mut changes = visitor.console.changes.clone();
     // The browser's copy came with the page, or from another pacemaker, so each part is sent once.
     let mut sent: HashMap<&'static str, u64> = HashMap::new();

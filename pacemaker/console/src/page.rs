@@ -9,6 +9,7 @@ use bytes::Bytes;
 use common::api::{NoQuery, Problem};
 use common::rights::UserRole;
 use common::secret::Secret;
+use futures_util::future::BoxFuture;
 use http::header::{HeaderMap, REFERER};
 use http::{StatusCode, Uri};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
@@ -194,24 +195,51 @@ where
     S: Fn(Visitor, P, Q) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = PageResult<Page>> + Send + 'static,
 {
+    serve_page::<P, Q>(Arc::new(move |visitor, names, query| {
+        Box::pin(show(visitor, names, query))
+    }))
+}
+
+/// A page or form without the type of its function, so that the code around it is not compiled again for each one.
+type Erased<P, I, O> =
+    Arc<dyn Fn(Visitor, P, I) -> BoxFuture<'static, PageResult<O>> + Send + Sync>;
+
+/// Builds one page for a visitor, as often as it changes.
+pub(crate) type PageBuilder =
+    Box<dyn Fn(Visitor) -> BoxFuture<'static, PageResult<Page>> + Send + Sync>;
+
+fn serve_page<P, Q>(show: Erased<P, Q, Page>) -> MethodRouter<Arc<Console>>
+where
+    P: DeserializeOwned + Clone + Send + Sync + 'static,
+    Q: DeserializeOwned + Clone + Send + Sync + 'static,
+{
     get(
-        move |visitor: Visitor, uri: Uri, headers: HeaderMap, asked: PageParameters<P, Q>| async move {
-            let PageParameters { names, query } = asked;
-            let again = move |visitor| show(visitor, names.clone(), query.clone());
-            if live::is_asked(&headers) {
-                return live::answer(visitor, again);
-            }
-            let (who, page) = tokio::join!(visitor.rights(), again(visitor.clone()));
-            let who = who.ok();
-            match page {
-                Ok(page) => {
-                    let page = page.of_a_cluster(visitor.has_leader());
-                    Html(page.render(who.as_ref()).into_string()).into_response()
-                }
-                Err(refusal) => refuse(&refusal, who.as_ref(), &path_of(&uri), None),
-            }
+        move |visitor, uri, headers, parameters: PageParameters<P, Q>| {
+            let PageParameters { names, query } = parameters;
+            let build = move |visitor| show(visitor, names.clone(), query.clone());
+            answer_page(visitor, uri, headers, Box::new(build))
         },
     )
+}
+
+async fn answer_page(
+    visitor: Visitor,
+    uri: Uri,
+    headers: HeaderMap,
+    build: PageBuilder,
+) -> Response {
+    if live::is_asked(&headers) {
+        return live::answer(visitor, build);
+    }
+    let (who, page) = tokio::join!(visitor.rights(), build(visitor.clone()));
+    let who = who.ok();
+    match page {
+        Ok(page) => {
+            let page = page.of_a_cluster(visitor.has_leader());
+            Html(page.render(who.as_ref()).into_string()).into_response()
+        }
+        Err(refusal) => refuse(&refusal, who.as_ref(), &path_of(&uri), None),
+    }
 }
 
 /// The parameters in the path and the query of a request.
@@ -292,6 +320,17 @@ where
     D: Fn(Visitor, P, B) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = PageResult<FormResponse>> + Send + 'static,
 {
+    serve_form::<P>(Arc::new(move |visitor, names, fields| {
+        match read_fields(&fields) {
+            Ok(body) => Box::pin(act(visitor, names, body)),
+            Err(refusal) => Box::pin(std::future::ready(Err(refusal))),
+        }
+    }))
+}
+
+fn serve_form<P: DeserializeOwned + Send + 'static>(
+    act: Erased<P, Bytes, FormResponse>,
+) -> MethodRouter<Arc<Console>> {
     post(
         move |visitor: Visitor,
               headers: HeaderMap,
@@ -306,8 +345,8 @@ where
                 let who = visitor.rights().await.ok();
                 return Html(page.render(who.as_ref()).into_string()).into_response();
             }
-            let done = match fields.and_then(|fields| read_fields::<B>(&fields)) {
-                Ok(body) => act(visitor.clone(), asked.names, body).await,
+            let done = match fields {
+                Ok(fields) => act(visitor.clone(), asked.names, fields).await,
                 Err(refusal) => Err(refusal),
             };
             match done {

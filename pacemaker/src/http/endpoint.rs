@@ -9,6 +9,7 @@ use axum::extract::{DefaultBodyLimit, FromRequest as _, FromRequestParts as _, R
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodFilter, MethodRouter, on};
 use common::api::{self, Access, AnyJson, Content, Endpoint, Form, Method, Octets, Text, Watch};
+use futures_util::future::BoxFuture;
 use http::{HeaderMap, StatusCode};
 use pacemaker_console::LocalRead;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -224,21 +225,30 @@ where
     H: Fn(Arc<Api>, Call<P, Q, B::Value>) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = ApiResult<A::Value>> + Send + 'static,
 {
-    let status = StatusCode::from_u16(endpoint.status).unwrap_or_default();
-    let answer = move |State(api): State<Arc<Api>>, request: Request| {
+    let answer: ErasedHandler = Arc::new(move |api, request| {
         let handler = handler.clone();
-        async move {
+        Box::pin(async move {
             let call = read::<P, Q, B>(request, endpoint.takes_key).await?;
-            let (caller, replica) = (call.caller.clone(), Arc::clone(&api.replica));
-            let answer = handler(api, call)
-                .await
-                .map_err(|failure| replica.read(|state| failure.for_caller(&caller, state)))?;
-            let mut response = A::write(answer);
-            *response.status_mut() = status;
-            Ok::<Response, Failure>(response)
-        }
+            handler(api, call).await.map(A::write)
+        })
+    });
+    raw(endpoint, serve(endpoint.method, endpoint.status, answer))
+}
+
+/// A typed handler without its types, so that axum's code is compiled once, and not for each endpoint.
+type ErasedHandler =
+    Arc<dyn Fn(Arc<Api>, Request) -> BoxFuture<'static, ApiResult<Response>> + Send + Sync>;
+
+fn serve(method: Method, status: u16, handler: ErasedHandler) -> MethodRouter<Arc<Api>> {
+    let status = StatusCode::from_u16(status).unwrap_or_default();
+    let answer = move |State(api): State<Arc<Api>>, caller: Caller, request: Request| async move {
+        let mut response = handler(Arc::clone(&api), request)
+            .await
+            .map_err(|failure| api.replica.read(|state| failure.for_caller(&caller, state)))?;
+        *response.status_mut() = status;
+        Ok::<Response, Failure>(response)
     };
-    raw(endpoint, on(filter(endpoint.method), answer))
+    on(filter(method), answer)
 }
 
 async fn read<P, Q, B>(request: Request, takes_key: bool) -> ApiResult<Call<P, Q, B::Value>>

@@ -117,8 +117,9 @@ impl Image {
                 "the checksum of the snapshot does not match its content",
             ));
         }
-        let reading: ReadImage =
-            rmp_serde::from_read(io::BufReader::new(zstd::Decoder::new(body)?)).map_err(damaged)?;
+        // From a slice, as for log entries: another kind of reader would compile the decoder of every record again.
+        let content = zstd::decode_all(body).map_err(damaged)?;
+        let reading: ReadImage = rmp_serde::from_slice(&content).map_err(damaged)?;
         Ok(Self {
             meta: SnapshotMeta {
                 last_log_id: reading.last.map(Into::into),
