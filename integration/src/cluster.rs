@@ -11,6 +11,7 @@ use common::public_url::RouterPorts;
 use pacemaker_client::Client;
 use serde_json::json;
 use tempfile::TempDir;
+use testing::{PortRange, reserved_address};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -19,7 +20,6 @@ use crate::http::{Connection, HttpResponse};
 use crate::load::Load;
 use crate::patience::eventually;
 use crate::pm::{PmOutput, pm_program};
-use crate::port_range::PortRange;
 use crate::receiver::shared_directory;
 
 const ADMINISTRATOR_TOKEN: &str = "administrator-administrator-administrator";
@@ -54,12 +54,6 @@ impl Running {
     }
 }
 
-/// An address that was free a moment ago, so that a role can return to it.
-async fn free_address() -> Result<SocketAddr> {
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
-    listener.local_addr().context("reading a free address")
-}
-
 impl Cluster {
     /// Starts all three roles.
     ///
@@ -72,9 +66,9 @@ impl Cluster {
                 .tempdir()
                 .context("making a directory for a cluster")?,
             ports: PortRange::take()?,
-            api: free_address().await?,
-            heart_api: free_address().await?,
-            router: free_address().await?,
+            api: reserved_address(),
+            heart_api: reserved_address(),
+            router: reserved_address(),
             node: NodeId(0),
             pacemaker: None,
             heart: None,

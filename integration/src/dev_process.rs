@@ -15,13 +15,13 @@ use nix::unistd::Pid;
 use pacemaker_client::Client;
 use serde::Deserialize;
 use tempfile::TempDir;
+use testing::{PortRange, reserved_address};
 use tokio::process::Child;
 
 use crate::http::{Connection, HttpResponse};
 use crate::load::Load;
 use crate::patience::eventually;
 use crate::pm::PmOutput;
-use crate::port_range::PortRange;
 use crate::receiver::shared_directory;
 use crate::released::Released;
 use crate::views::{application, instances};
@@ -121,8 +121,10 @@ impl DevProcess {
             .context("making a directory for applications")?;
         let host_directories = shared.map(|path| path.display().to_string()).join(",");
         let port = |url: Option<&str>| {
-            url.and_then(|url| url.rsplit_once(':'))
-                .map_or_else(|| "0".to_owned(), |(_, port)| port.to_owned())
+            url.and_then(|url| url.rsplit_once(':')).map_or_else(
+                || reserved_address().port().to_string(),
+                |(_, port)| port.to_owned(),
+            )
         };
         let addresses = self.addresses.as_ref();
         command

@@ -85,7 +85,8 @@ enum Line {
 /// # Errors
 /// When it cannot be made.
 pub(crate) fn shared_directory() -> Result<PathBuf> {
-    let directory = std::env::temp_dir().join("pm-test-shared");
+    let name = format!("pm-test-shared-{}", nix::unistd::geteuid());
+    let directory = std::env::temp_dir().join(name);
     std::fs::create_dir_all(&directory)
         .and_then(|()| std::fs::set_permissions(&directory, Permissions::from_mode(0o777)))
         .context("making a directory for applications")?;

@@ -34,8 +34,7 @@ pub(crate) fn pm_with(config_home: &Path, arguments: &[&str], variables: &[(&str
     }
 }
 
-/// A port on which nobody listens: it was bound and let go.
+/// An address on which no process listens.
 pub(crate) fn dead_url() -> String {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    format!("http://{}", listener.local_addr().unwrap())
+    format!("http://{}", testing::reserved_address())
 }

@@ -1,4 +1,4 @@
-//! Binds a TCP port on all IPv4 and IPv6 addresses.
+//! Checks, reserves and binds TCP ports.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
@@ -7,6 +7,40 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 /// How many connections may wait to be accepted; the kernel has its own limit.
 const BACKLOG: i32 = 1024;
+
+/// A port that the kernel gives to no connection and to no request for port 0. A server can still listen on it.
+#[derive(Debug)]
+pub struct Reservation {
+    address: SocketAddr,
+    /// Bound with `SO_REUSEADDR`, but not listening.
+    _socket: Socket,
+}
+
+impl Reservation {
+    /// Reserves the port of an address; 0 picks a free one.
+    ///
+    /// # Errors
+    /// If a process listens there, or the address cannot be bound.
+    pub fn new(address: SocketAddr) -> io::Result<Self> {
+        let socket = Socket::new(
+            Domain::for_address(address),
+            Type::STREAM,
+            Some(Protocol::TCP),
+        )?;
+        socket.set_reuse_address(true)?;
+        socket.bind(&address.into())?;
+        Ok(Self {
+            address: socket.local_addr()?.as_socket().unwrap_or(address),
+            _socket: socket,
+        })
+    }
+
+    /// The reserved address.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+}
 
 /// True if no process listens on `port`. Connections of an earlier listener may remain: most servers can listen
 /// anyway.

@@ -23,18 +23,13 @@ use pacemaker_client::Client;
 use rustix::process::{Pid, Signal};
 use serde_json::json;
 use tempfile::TempDir;
+use testing::PortRange;
 use tokio_util::sync::CancellationToken;
 
 use crate::pacemaker::{NODE, Pacemaker};
 
 /// How long a level may take to be reached, on a machine that does much else.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
-
-/// Ports of one test.
-const PORTS_PER_TEST: u16 = 40;
-
-/// Ranges of ports for tests, from 20000 on; more than ever run at once.
-const PORT_RANGES: u16 = 300;
 
 /// The token that may read logs.
 pub(crate) const TOKEN: &str = "log reader";
@@ -50,7 +45,7 @@ pub(crate) struct Node {
     pub(crate) node_ttl: Span,
     pub(crate) instance_address: IpAddr,
     heart: Option<Heart>,
-    _reserved: ReservedPorts,
+    _reserved: PortRange,
 }
 
 enum Heart {
@@ -61,12 +56,12 @@ enum Heart {
 impl Node {
     /// A node without a heart.
     pub(crate) async fn new() -> Self {
-        let reserved = ReservedPorts::take();
+        let reserved = PortRange::take().unwrap();
         Self {
             pacemaker: Pacemaker::start().await,
             others: Vec::new(),
             directory: tempfile::tempdir().unwrap(),
-            ports: reserved.range(),
+            ports: reserved.ports(),
             _reserved: reserved,
             fence_exclusive: false,
             node_ttl: Span::seconds(1),
@@ -249,41 +244,6 @@ impl Node {
             format!("{:?}", self.pacemaker.history(InstanceId(id)))
         })
         .await;
-    }
-}
-
-/// A range of ports that no other test has, as long as this lives.
-struct ReservedPorts {
-    first: u16,
-    /// Locked; other tests look for the lock.
-    _lock: fs::File,
-}
-
-impl ReservedPorts {
-    /// Takes a range that no test has and nobody uses.
-    fn take() -> Self {
-        let start = u16::try_from(std::process::id() % u32::from(PORT_RANGES)).unwrap();
-        let slots = (start..PORT_RANGES).chain(0..start);
-        slots
-            .filter_map(Self::try_take)
-            .next()
-            .expect("a range of ports that nobody uses")
-    }
-
-    fn try_take(slot: u16) -> Option<Self> {
-        let path = std::env::temp_dir().join(format!("paasmaker-test-ports-{slot}"));
-        let lock = fs::File::create(path).unwrap();
-        rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive).ok()?;
-        let first = 20_000 + slot * PORTS_PER_TEST;
-        let reserved = Self { first, _lock: lock };
-        reserved
-            .range()
-            .all(host::port::is_free)
-            .then_some(reserved)
-    }
-
-    fn range(&self) -> RangeInclusive<u16> {
-        self.first..=self.first + PORTS_PER_TEST - 1
     }
 }
 

@@ -79,7 +79,9 @@ pub(crate) struct Memory {
 
 impl Pacemaker {
     pub(crate) async fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = TcpListener::bind(testing::reserved_address())
+            .await
+            .unwrap();
         let address = listener.local_addr().unwrap();
         let empty = Assignment {
             cluster: String::new(),
@@ -110,7 +112,9 @@ impl Pacemaker {
 
     /// Another pacemaker of the same cluster, with an address and troubles of its own.
     pub(crate) async fn another(&self) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = TcpListener::bind(testing::reserved_address())
+            .await
+            .unwrap();
         let pacemaker = Self {
             shared: Arc::clone(&self.shared),
             address: listener.local_addr().unwrap(),

@@ -12,9 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 async fn the_program_serves_its_port_and_ends_at_sigterm() {
     let root = tempfile::tempdir().unwrap();
     std::fs::write(root.path().join("index.html"), "home").unwrap();
-    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = free.local_addr().unwrap();
-    drop(free);
+    let address = testing::reserved_address();
     let mut child = Command::new(crate::shim::shim_program())
         .args(["static", "--root"])
         .arg(root.path())

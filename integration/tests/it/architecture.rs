@@ -11,12 +11,13 @@ use std::process::Command;
 
 use serde::Deserialize;
 
-/// Which crate may import which of ours, in its code and in its tests.
+/// Which crate may import which of ours, in its code and in its tests. All tests may import `testing`.
 ///
 /// `integration` boots the roles in its own process, and a heart and a router are given a client.
 const EDGES: &[(&str, &[&str])] = &[
     ("common", &[]),
     ("host", &[]),
+    ("testing", &["host"]),
     ("logs", &["common", "host"]),
     ("package", &["common", "host"]),
     ("project", &["common"]),
@@ -76,7 +77,14 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
     (
         "integration",
-        &["common", "heart", "pacemaker", "pacemaker-client", "router"],
+        &[
+            "common",
+            "heart",
+            "pacemaker",
+            "pacemaker-client",
+            "router",
+            "testing",
+        ],
     ),
 ];
 
@@ -336,7 +344,7 @@ fn crates_import_only_what_they_may() {
             .iter()
             .find(|(known, _)| *known == name)
             .unwrap_or_else(|| panic!("the crate {name} is not in the list of edges"));
-        let imported = names(&package, |_| true);
+        let imported = names(&package, |one| one.name != "testing" || one.kind.is_none());
         let refused: Vec<&String> = imported
             .intersection(&ours)
             .filter(|imported| !allowed.contains(&imported.as_str()))

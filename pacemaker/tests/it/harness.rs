@@ -124,7 +124,7 @@ pub(crate) fn config(directory: &Path) -> Config {
     Config {
         member: 1,
         founder: true,
-        advertise: "127.0.0.1:0".to_owned(),
+        advertise: testing::reserved_address().to_string(),
         cluster: None,
         authority: None,
         tls: None,

@@ -99,10 +99,7 @@ pub(crate) fn subject(node: NodeId, role: Role) -> Subject {
 }
 
 async fn launch(directory: &Path, authority: &Arc<Authority>) -> Pacemaker {
-    let address = std::net::TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap();
+    let address = testing::reserved_address();
     let identity = authority
         .issue(&subject(NodeId(1), Role::Pacemaker), wall_clock(), TTL)
         .unwrap();

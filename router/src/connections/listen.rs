@@ -40,15 +40,15 @@ impl<L> Listeners<L> {
     }
 }
 
-/// Binds `count` listeners to `address`; with port 0, all use the port that the first one gets.
+/// Binds `count` listeners to `address`; with port 0, all use the same free port.
 pub(crate) fn bind(
     address: SocketAddr,
     count: usize,
 ) -> io::Result<(Vec<TcpListener>, SocketAddr)> {
-    refuse_taken(address)?;
-    let first = listener(address)?;
-    let address = first.local_addr()?;
-    let mut listeners = vec![first];
+    // This fails if another process listens there: with `SO_REUSEPORT` alone, the two would share the clients.
+    let reservation = host::port::Reservation::new(address)?;
+    let address = reservation.address();
+    let mut listeners = vec![listener(address)?];
     for _ in 1..count {
         listeners.push(listener(address)?);
     }
@@ -70,17 +70,6 @@ pub(crate) fn take_over(
         listeners.push(listener(address)?);
     }
     Ok((listeners, address))
-}
-
-/// Fails if another process listens on this address: with `SO_REUSEPORT` alone, the two would share the clients.
-fn refuse_taken(address: SocketAddr) -> io::Result<()> {
-    let socket = Socket::new(
-        Domain::for_address(address),
-        Type::STREAM,
-        Some(Protocol::TCP),
-    )?;
-    socket.set_reuse_address(true)?;
-    socket.bind(&address.into())
 }
 
 fn listener(address: SocketAddr) -> io::Result<TcpListener> {

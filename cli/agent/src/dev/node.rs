@@ -73,11 +73,13 @@ impl RunningNode {
         roles: &mut Roles,
     ) -> Result<Self, Error> {
         let listener = ports::bind(settings.api_port, "API", &["api_port"])?;
-        let router = ports::find(settings.router_port, "router", &["router_port"])?;
-        let https = settings
+        let router_port = ports::reserve(settings.router_port, &["router_port"])?;
+        let https_port = settings
             .https_port
-            .map(|port| ports::find(port, "router", &["https_port"]));
-        let https = https.transpose()?;
+            .map(|port| ports::reserve(port, &["https_port"]))
+            .transpose()?;
+        let router = router_port.address();
+        let https = https_port.as_ref().map(host::port::Reservation::address);
         let api = listener
             .local_addr()
             .map_err(|error| Error::new("read the address of the API", error))?;

@@ -1,6 +1,9 @@
 //! The ports of a `pm dev`, checked early so that the error for a busy port names its setting.
 
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+
+use host::port::Reservation;
 
 use crate::error::{Error, Reason};
 
@@ -15,25 +18,30 @@ pub(crate) fn bind(
         listener.set_nonblocking(true)?;
         Ok(listener)
     });
-    bound.map_err(|error| {
-        let reason = if error.kind() == std::io::ErrorKind::AddrInUse {
-            Reason::PortInUse { port, settings }
-        } else {
-            Reason::System(error)
-        };
-        Error::new(format!("listen on {address} for the {what}"), reason)
-    })
+    bound.map_err(|error| failure(error, address, what, settings))
 }
 
-/// Checks that a port is free, or picks a free one, and releases it again: the router binds it once per core.
-pub(crate) fn find(
-    port: u16,
+/// Holds a port, or a free one, until the router binds it once per core.
+pub(crate) fn reserve(port: u16, settings: &'static [&'static str]) -> Result<Reservation, Error> {
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    Reservation::new(address).map_err(|error| failure(error, address, "router", settings))
+}
+
+fn failure(
+    error: io::Error,
+    address: SocketAddr,
     what: &str,
     settings: &'static [&'static str],
-) -> Result<SocketAddr, Error> {
-    bind(port, what, settings)?
-        .local_addr()
-        .map_err(|error| Error::new(format!("read the address of the {what}"), error))
+) -> Error {
+    let reason = if error.kind() == io::ErrorKind::AddrInUse {
+        Reason::PortInUse {
+            port: address.port(),
+            settings,
+        }
+    } else {
+        Reason::System(error)
+    };
+    Error::new(format!("listen on {address} for the {what}"), reason)
 }
 
 #[cfg(test)]
@@ -41,11 +49,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_port_of_the_router_is_not_free_for_others_while_the_roles_start() {
+        let reservation = reserve(0, &["router_port"]).unwrap();
+
+        assert!(!host::port::is_free(reservation.address().port()));
+        assert!(TcpListener::bind(reservation.address()).is_ok());
+    }
+
+    #[test]
     fn a_busy_port_is_named_with_its_setting() {
         let holder = bind(0, "router", &["router_port"]).unwrap();
         let held = holder.local_addr().unwrap().port();
 
-        let refused = find(held, "router", &["router_port"]).unwrap_err();
+        let refused = reserve(held, &["router_port"]).unwrap_err();
 
         assert!(
             matches!(refused.reason, Reason::PortInUse { port, settings } if port == held && settings == ["router_port"]),

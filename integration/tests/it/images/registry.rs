@@ -45,10 +45,7 @@ impl Registry {
             return Ok(None);
         }
         let directory = tempfile::tempdir()?;
-        let (root, host) = (
-            directory.path(),
-            TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string(),
-        );
+        let (root, host) = (directory.path(), testing::reserved_address().to_string());
         let settings = format!(
             "version: 0.1\nhttp: {{addr: '{host}'}}\nstorage: {{filesystem: {{rootdirectory: blobs}}}}\nauth: {{htpasswd: {{realm: test, path: users}}}}\n"
         );

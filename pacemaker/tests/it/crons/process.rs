@@ -32,17 +32,13 @@ pub(crate) struct Processes {
 impl Processes {
     /// A cluster of three whose clocks agree.
     pub(crate) async fn start(start: Timestamp, rate: u32) -> Self {
-        let listeners: Vec<TcpListener> = (0..3)
-            .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap())
-            .collect();
-        let ports = listeners.iter().map(|one| one.local_addr().unwrap().port());
+        let ports = [(); 3].map(|()| testing::reserved_address().port());
         let mut processes = Self {
             directory: tempfile::tempdir().unwrap(),
             ports: (1..).zip(ports).collect(),
             running: BTreeMap::new(),
             clock: (start, rate),
         };
-        drop(listeners);
         for member in 1..=3 {
             processes.launch(member, "");
             processes.register(member).await;

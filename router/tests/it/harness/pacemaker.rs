@@ -74,7 +74,9 @@ impl Pacemaker {
     }
 
     async fn serve(shared: Shared) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = TcpListener::bind(testing::reserved_address())
+            .await
+            .unwrap();
         let address = listener.local_addr().unwrap();
         let hanging: Arc<watch::Sender<bool>> = Arc::default();
         let routes = Router::new()
