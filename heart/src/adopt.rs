@@ -485,18 +485,15 @@ mod tests {
 
     #[test]
     fn what_cannot_be_removed_keeps_nobody_from_starting() {
+        testing::require(&[testing::need::ROOT]);
         let root = tempfile::tempdir().unwrap();
         let directories = Directories::new(root.path().to_owned());
         let stray = directories.instance(InstanceId(2)).code();
         let build = directories.build(common::id::JobId(3)).root().to_owned();
-        let mounts: Vec<Mount> = [&stray, &build]
-            .into_iter()
-            .filter_map(|path| Mount::on(path))
-            .collect();
-        if mounts.len() < 2 {
-            eprintln!("SKIPPED: nothing can be mounted by this user");
-            return;
-        }
+        let _mounts = [&stray, &build].map(|path| {
+            fs::create_dir_all(path).unwrap();
+            testing::SmallDisk::mount(path, 64 << 10)
+        });
         let mut entry = Entry::new(&samples::instance(1), "this boot");
         entry.is_laid_out = true;
         fs::create_dir_all(directories.instance(ONE).code()).unwrap();
@@ -511,29 +508,6 @@ mod tests {
 
         assert!(instances[&ONE].entry.is_laid_out);
         assert!(stray.exists() && build.exists());
-    }
-
-    /// A mounted file system cannot be removed like a directory.
-    struct Mount(PathBuf);
-
-    impl Mount {
-        fn on(path: &Path) -> Option<Self> {
-            fs::create_dir_all(path).unwrap();
-            let mounted = nix::mount::mount(
-                Some("tmpfs"),
-                path,
-                Some("tmpfs"),
-                nix::mount::MsFlags::empty(),
-                Some("size=64k"),
-            );
-            mounted.is_ok().then(|| Self(path.to_owned()))
-        }
-    }
-
-    impl Drop for Mount {
-        fn drop(&mut self) {
-            nix::mount::umount2(&self.0, nix::mount::MntFlags::MNT_DETACH).unwrap();
-        }
     }
 
     #[test]

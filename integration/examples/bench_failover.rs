@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use common::id::NodeId;
 use integration::{ALL_ROLES, NamespaceCluster, TestApp, eventually};
 use serde_json::Value;
@@ -28,9 +28,7 @@ async fn main() -> Result<()> {
         .nth(1)
         .map_or(Ok(ROUNDS), |text| text.parse())
         .context("the first argument is the number of rounds")?;
-    let Some(cluster) = NamespaceCluster::start(&[ALL_ROLES; 3]).await? else {
-        bail!("the machines cannot be made here");
-    };
+    let cluster = NamespaceCluster::start(&[ALL_ROLES; 3]).await?;
     let mut application = TestApp::server("web", "body")?;
     application.set("/instances/0/quantity", QUANTITY.into())?;
     cluster.deploy(&application).await?;

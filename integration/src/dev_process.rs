@@ -15,7 +15,7 @@ use nix::unistd::Pid;
 use pacemaker_client::Client;
 use serde::Deserialize;
 use tempfile::TempDir;
-use testing::{PortRange, reserved_address};
+use testing::{PortRange, Released, reserved_address};
 use tokio::process::Child;
 
 use crate::http::{Connection, HttpResponse};
@@ -23,7 +23,6 @@ use crate::load::Load;
 use crate::patience::eventually;
 use crate::pm::PmOutput;
 use crate::receiver::shared_directory;
-use crate::released::Released;
 use crate::views::{application, instances};
 
 pub use options::DevOptions;
@@ -71,19 +70,16 @@ impl DevProcess {
         Ok(process)
     }
 
-    /// Like [`start`](Self::start), with the data of a released version; none if that data is not available.
+    /// Like [`start`](Self::start), with the data of a released version.
     ///
     /// # Errors
     /// As [`start`](Self::start).
-    pub async fn start_on_data_of(released: Released) -> Result<Option<Self>> {
+    pub async fn start_on_data_of(released: Released) -> Result<Self> {
         let mut process = Self::new(DevOptions::default())?;
-        if !released.data("dev", process.directory())? {
-            process.has_passed = true;
-            return Ok(None);
-        }
+        released.data("dev", process.directory())?;
         process.spawn()?;
         process.ready().await?;
-        Ok(Some(process))
+        Ok(process)
     }
 
     fn new(options: DevOptions) -> Result<Self> {

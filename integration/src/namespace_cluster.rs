@@ -24,7 +24,7 @@ use tempfile::TempDir;
 
 use crate::http::{Connection, HttpResponse};
 use crate::load::Load;
-use crate::network::{Network, network_or_skip, seen_by};
+use crate::network::{Network, seen_by};
 use crate::patience::eventually;
 use crate::pm::PmOutput;
 
@@ -82,12 +82,12 @@ struct TokenOutput {
 }
 
 impl NamespaceCluster {
-    /// Starts a machine for each of these lists of roles, and waits until all of them are ready. Returns `None` and
-    /// prints a notice if this machine does not allow it.
+    /// Starts a machine for each of these lists of roles, and waits until all of them are ready. Skips the test
+    /// if this machine does not allow it.
     ///
     /// # Errors
     /// If something does not start; the error contains the output of the agents.
-    pub async fn start(roles: &[&str]) -> Result<Option<Self>> {
+    pub async fn start(roles: &[&str]) -> Result<Self> {
         Self::start_with_room(roles, 0).await
     }
 
@@ -95,15 +95,13 @@ impl NamespaceCluster {
     ///
     /// # Errors
     /// As [`start`](Self::start).
-    pub async fn start_with_room(roles: &[&str], room: u8) -> Result<Option<Self>> {
+    pub async fn start_with_room(roles: &[&str], room: u8) -> Result<Self> {
         Self::begin(roles, room, None).await
     }
 
-    async fn begin(roles: &[&str], room: u8, mebibytes: Option<u64>) -> Result<Option<Self>> {
+    async fn begin(roles: &[&str], room: u8, mebibytes: Option<u64>) -> Result<Self> {
         let count = u8::try_from(roles.len()).context("a cluster has few machines")?;
-        let Some(network) = network_or_skip(count + room)? else {
-            return Ok(None);
-        };
+        let network = Network::build(count + room)?;
         let mut cluster = Self {
             network,
             directory: Some(
@@ -133,7 +131,7 @@ impl NamespaceCluster {
             cluster.join(machine, roles, &token)?;
         }
         cluster.all_take_part().await?;
-        Ok(Some(cluster))
+        Ok(cluster)
     }
 
     /// Creates the cluster on machine 1, and returns a token for the next one.

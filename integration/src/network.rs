@@ -15,7 +15,6 @@
 //! on), and those between a machine and the test are never dropped, so the test can still query a machine that is cut
 //! off.
 
-mod availability;
 mod disk;
 mod leftovers;
 mod processes;
@@ -29,9 +28,8 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use rustix::fs::{FlockOperation, flock};
+use testing::{need, require};
 
-pub(crate) use self::availability::disks_or_skip;
-pub use self::availability::network_or_skip;
 pub(crate) use self::disk::seen_by;
 pub use self::disk::{Disk, Stall};
 pub use self::processes::ProcessHandle;
@@ -80,11 +78,12 @@ pub struct Network {
 }
 
 impl Network {
-    /// Connects this many machines.
+    /// Connects this many machines, or skips the test if this machine does not allow it.
     ///
     /// # Errors
     /// When a tool is missing or refuses.
     pub fn build(machines: u8) -> Result<Self> {
+        require(&[need::ROOT, need::IPROUTE, need::NFTABLES]);
         ensure!(
             (1..=MACHINES_MAX).contains(&machines),
             "{machines} machines"

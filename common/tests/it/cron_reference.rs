@@ -18,6 +18,7 @@ use common::time::Timestamp;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
+use testing::need;
 
 use crate::generators::expression;
 
@@ -54,9 +55,7 @@ fn slots_of_ten_years_are_those_of_the_reference() {
 
     let output = ask_reference(&questions);
     if output.status.code() == Some(NO_ZONES) {
-        assert!(std::env::var_os("CI").is_none(), "tzdata is not installed");
-        println!("SKIPPED: python3 has no time zones; install tzdata");
-        return;
+        need::TIME_ZONES.skip();
     }
     assert!(output.status.success(), "{}", output.status);
     let answers = String::from_utf8(output.stdout).unwrap();

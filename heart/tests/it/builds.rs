@@ -7,6 +7,7 @@ use common::assignment::{AssignedBuild, BuildState, PackageReference};
 use common::id::JobId;
 use common::instance::{Failure, FailureCode, InstanceState};
 use common::time::Span;
+use testing::{SmallDisk, need, require};
 
 use crate::node::{Node, eventually, instance, lives, script, subject};
 
@@ -48,45 +49,27 @@ async fn a_build_turns_a_source_into_a_package_that_runs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_build_whose_directory_cannot_be_removed_succeeds() {
+    require(&[need::ROOT]);
     let node = Node::started().await;
-    // A mount point cannot be removed; ending the test unmounts it.
-    let mounts = Unmounted(node.data());
-    let command = "mkdir .git && { mount -t tmpfs tmpfs .git || touch no-mounts; }";
-    let build = build(&node, &[command]);
+    let build = build(
+        &node,
+        &["mkdir .git; until [ -e mounted ]; do sleep 0.05; done"],
+    );
+    let code = node.data().join("builds/3/code");
 
     node.pacemaker.assign_builds(vec![build]);
+    eventually(
+        "the build runs",
+        || code.join(".git").exists().then_some(()),
+        String::new,
+    )
+    .await;
+    // A mount point cannot be removed.
+    let disk = SmallDisk::mount(&code.join(".git"), 64 << 10);
+    fs::write(code.join("mounted"), "").unwrap();
+
     succeeds(&node, 3).await;
-
-    if mounts.points().is_empty() {
-        eprintln!("SKIPPED: nothing can be mounted by this user");
-    }
-}
-
-/// A directory below which everything is unmounted in the end.
-struct Unmounted(std::path::PathBuf);
-
-impl Unmounted {
-    fn points(&self) -> Vec<String> {
-        let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-        let points = mounts.lines().filter_map(|line| line.split(' ').nth(1));
-        points
-            .filter(|point| std::path::Path::new(point).starts_with(&self.0))
-            .map(str::to_owned)
-            .collect()
-    }
-}
-
-impl Drop for Unmounted {
-    fn drop(&mut self) {
-        let status = std::process::Command::new("umount")
-            .arg("-l")
-            .args(self.points())
-            .stderr(std::process::Stdio::null())
-            .status();
-        if status.is_err() {
-            eprintln!("there is no umount");
-        }
-    }
+    assert!(disk.path().exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,6 +9,7 @@ use common::digest::Digest;
 use common::id::InstanceId;
 use common::instance::{FailureCode, InstanceGoal, InstanceState};
 use common::time::Span;
+use testing::{SmallDisk, need, require};
 
 use crate::node::{Node, ask, eventually, lives, pack};
 
@@ -227,12 +228,13 @@ async fn an_archive_that_leads_out_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_is_told_and_what_was_begun_is_removed() {
+    require(&[need::ROOT]);
     let node = Node::started().await;
     node.pacemaker.assign_instances(vec![node.server(1)]);
     let old = node.reaches(1, InstanceState::Running).await;
     // Where the package is unpacked there is room for half of it.
     let partial = node.data().join("packages/partial");
-    let _small = SmallDisk::mount(&partial, 256);
+    let _small = SmallDisk::mount(&partial, 256 << 10);
     let mut server = node.server(2);
     server.package = node.package(&[("zeros.txt", &"0".repeat(500_000))]);
     node.pacemaker
@@ -314,29 +316,6 @@ async fn cycles_of_start_and_stop_leak_nothing() {
         .collect();
     assert_eq!(left, ["1"]);
     node.reaches(1, InstanceState::Running).await;
-}
-
-/// A file system of its own, with little room.
-pub(crate) struct SmallDisk(std::path::PathBuf);
-
-impl SmallDisk {
-    pub(crate) fn mount(path: &std::path::Path, kibibytes: u32) -> Self {
-        nix::mount::mount(
-            Some("tmpfs"),
-            path,
-            Some("tmpfs"),
-            nix::mount::MsFlags::empty(),
-            Some(format!("size={kibibytes}k").as_str()),
-        )
-        .unwrap();
-        Self(path.to_owned())
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        nix::mount::umount2(&self.0, nix::mount::MntFlags::MNT_DETACH).ok();
-    }
 }
 
 /// What this process (which is the heart) and its children hold.

@@ -4,38 +4,29 @@ use std::fs;
 
 use common::assignment::AssignedInstance;
 use common::instance::{FailureCode, InstanceState};
+use testing::{SmallDisk, need, require};
 
-use crate::faults::{SmallDisk, random_text};
+use crate::faults::random_text;
 use crate::node::{Node, eventually};
 
 /// The disk: some 11 MB more than what is kept free.
-const KIBIBYTES: u32 = 43_000;
+const KIBIBYTES: usize = 43_000;
 const MEGABYTE: usize = 1_000_000;
 
 /// A heart with a disk of its own; what is first is dropped first.
 struct Crammed {
     node: Node,
     _disk: SmallDisk,
-    _place: tempfile::TempDir,
 }
 
 impl Crammed {
-    /// `None` where this user may not mount a disk.
-    async fn start() -> Option<Self> {
-        if !rustix::process::geteuid().is_root() {
-            eprintln!("SKIPPED: mounting a small disk needs root");
-            return None;
-        }
-        let place = tempfile::tempdir().unwrap();
-        let disk = SmallDisk::mount(place.path(), KIBIBYTES);
+    async fn start() -> Self {
+        require(&[need::ROOT]);
+        let disk = SmallDisk::new(KIBIBYTES << 10);
         let mut node = Node::new().await;
-        std::os::unix::fs::symlink(place.path(), node.data()).unwrap();
+        std::os::unix::fs::symlink(disk.path(), node.data()).unwrap();
         node.start().await;
-        Some(Self {
-            node,
-            _disk: disk,
-            _place: place,
-        })
+        Self { node, _disk: disk }
     }
 }
 
@@ -63,9 +54,7 @@ async fn is_cleaned_up(node: &Node, id: u64, before: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_package_that_does_not_fit_is_refused_before_it_is_fetched() {
-    let Some(crammed) = Crammed::start().await else {
-        return;
-    };
+    let crammed = Crammed::start().await;
     let node = &crammed.node;
     let before = free(node);
     let server = with_file(node, 1, &random_text(10 * MEGABYTE));
@@ -86,9 +75,7 @@ async fn a_package_that_does_not_fit_is_refused_before_it_is_fetched() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_package_that_grows_too_large_leaves_nothing() {
-    let Some(crammed) = Crammed::start().await else {
-        return;
-    };
+    let crammed = Crammed::start().await;
     let node = &crammed.node;
     let before = free(node);
     let server = with_file(node, 1, &"0".repeat(20 * MEGABYTE));
@@ -103,9 +90,7 @@ async fn a_package_that_grows_too_large_leaves_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn packages_that_nothing_needs_make_room_for_the_next() {
-    let Some(crammed) = Crammed::start().await else {
-        return;
-    };
+    let crammed = Crammed::start().await;
     let node = &crammed.node;
     for id in 1..=4 {
         let content = id.to_string().repeat(5 * MEGABYTE);
@@ -121,9 +106,7 @@ async fn packages_that_nothing_needs_make_room_for_the_next() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn small_packages_that_nothing_needs_make_room_for_a_large_one() {
-    let Some(crammed) = Crammed::start().await else {
-        return;
-    };
+    let crammed = Crammed::start().await;
     let node = &crammed.node;
     for id in 1..=8 {
         let content = id.to_string().repeat(MEGABYTE);

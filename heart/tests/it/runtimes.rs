@@ -8,6 +8,7 @@ use common::id::{JobId, PluginName};
 use common::instance::InstanceState;
 use common::manifest::runtime;
 use common::time::Span;
+use testing::{need, require};
 
 use crate::node::{Node, eventually, script, subject};
 
@@ -70,6 +71,7 @@ async fn python_is_of_the_version_that_was_asked_for() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_language_that_is_installed_runs_by_its_usual_name() {
+    require(&[need::NODE, need::PHP_FPM]);
     let node = Node::started().await;
     let languages = [
         (runtime::NODE, "node --version"),
@@ -85,10 +87,8 @@ async fn each_language_that_is_installed_runs_by_its_usual_name() {
             assert!(log.contains(&version), "{command}: {log}");
         }
     }
-    let expected = usize::from(std::env::var_os("CI").is_some());
-    // Continuous integration has these two at least.
     for plugin in [runtime::NODE, runtime::PHP] {
-        assert!(oldest_and_newest(plugin).len() >= expected, "{plugin}");
+        assert!(!oldest_and_newest(plugin).is_empty(), "{plugin}");
     }
 }
 
@@ -157,6 +157,7 @@ async fn build(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn own_programs_of_an_application_come_first() {
+    require(&[need::NODE]);
     let version = oldest_and_newest(runtime::NODE).pop();
     let version = version.expect("the tests need node");
     let node = Node::started().await;

@@ -14,6 +14,7 @@ use common::id::{ApplicationId, InstanceId, VersionId};
 use common::instance::InstanceState;
 use heart::CrashPoint;
 use heart::crash_point;
+use testing::{Need, need};
 
 use crate::node::{Node, eventually, lives, script};
 
@@ -66,23 +67,30 @@ async fn says(node: &Node, id: u64, words: &str) {
     eventually(words, said, || output(node, id)).await;
 }
 
-/// What the node can do; none, and said, where it cannot keep applications apart at all.
-async fn isolation(node: &Node) -> Option<Isolation> {
+/// The isolation that a node reports.
+async fn isolation(node: &Node) -> Isolation {
     let reported = || node.pacemaker.memory().report.isolation.clone();
-    let isolation = eventually("a report", reported, String::new).await;
-    let has_sandboxes = isolation.files != Files::Shared;
-    if !has_sandboxes {
-        eprintln!("SKIPPED: {}", isolation.lacks.join("; "));
+    eventually("a report", reported, String::new).await
+}
+
+/// Starts a node, and skips the test unless it has sandboxes and meets a need.
+async fn node_with(need: Need, is_met: fn(&Isolation) -> bool) -> (Node, Isolation) {
+    let node = Node::started().await;
+    let isolation = isolation(&node).await;
+    if isolation.files == Files::Shared || !is_met(&isolation) {
+        drop(node);
+        need.skip();
     }
-    has_sandboxes.then_some(isolation)
+    (node, isolation)
+}
+
+async fn sandboxed_node() -> (Node, Isolation) {
+    node_with(need::SANDBOXES, |_| true).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn who_looks_for_other_applications_finds_nothing() {
-    let node = Node::started().await;
-    let Some(isolation) = isolation(&node).await else {
-        return;
-    };
+    let (node, isolation) = sandboxed_node().await;
     let secret = [SECRET.0, SECRET.1].concat();
     let hides = "echo $SECRET > own.txt; echo $SECRET > /tmp/file; echo $SECRET > /dev/shm/file; echo hidden; exec sleep 1000";
     let mut victim = inputs(&node, 6, 1, hides);
@@ -116,12 +124,7 @@ async fn who_looks_for_other_applications_finds_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn who_takes_more_than_allowed_is_stopped_and_told_so() {
-    let node = Node::started().await;
-    let isolation = isolation(&node).await;
-    if isolation.and_then(|found| found.control_groups).is_none() {
-        eprintln!("SKIPPED: no control groups, so limits do not act");
-        return;
-    }
+    let (node, _) = node_with(need::CONTROL_GROUPS, |found| found.control_groups.is_some()).await;
     let limits = Limits {
         memory: Some(64 << 20),
         cpu_milli: Some(500),
@@ -169,13 +172,7 @@ async fn who_takes_more_than_allowed_is_stopped_and_told_so() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn who_writes_faster_than_anybody_measures_meets_a_quota() {
-    let node = Node::started().await;
-    let isolation = isolation(&node).await;
-    if !isolation.is_some_and(|found| found.has_quotas) {
-        // The same test runs where there are some: see `version_2`.
-        eprintln!("SKIPPED: the disk has no quotas");
-        return;
-    }
+    let (node, _) = node_with(need::QUOTAS, |found| found.has_quotas).await;
     let fills = "head -c 50000000 /dev/zero > /tmp/a; head -c 50000000 /dev/zero > b; cat /tmp/a b | wc -c; exec sleep 1000";
     let mut instance = inputs(&node, 6, 1, fills);
     instance.limits.disk = Some(5 << 20);
@@ -192,10 +189,7 @@ async fn who_writes_faster_than_anybody_measures_meets_a_quota() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn instances_share_their_package_and_keep_what_they_change() {
-    let node = Node::started().await;
-    let Some(isolation) = isolation(&node).await else {
-        return;
-    };
+    let (node, isolation) = sandboxed_node().await;
     // It ends by itself once, and finds again what it has written.
     let command = "echo $PWD $HOME; cat code.txt; echo; echo $PM_INSTANCE >> code.txt; wc -l < code.txt; [ -e /tmp/again ] && exec sleep 1000; touch /tmp/again";
     let instances = [1, 2].map(|id| inputs(&node, 6, id, command));
@@ -240,10 +234,7 @@ async fn stop_ends_with_the_last_process_and_not_with_its_grace() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn directories_of_an_application_outlive_its_versions() {
-    let node = Node::started().await;
-    if isolation(&node).await.is_none() {
-        return;
-    }
+    let (node, _) = sandboxed_node().await;
     let command = "cat /data/uploads/* 2>/dev/null; echo kept > /data/uploads/file; echo written; exec sleep 1000";
     for id in [1, 2] {
         let mut instance = inputs(&node, 6, id, command);
@@ -287,6 +278,7 @@ fn groups(place: &Path, heart: &str) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_left_of_a_sandbox_whose_heart_or_shim_was_killed_at_any_step() {
+    drop(sandboxed_node().await);
     for point in crash_point::ALL {
         let is_of_the_end = matches!(point, CrashPoint::AfterStop | CrashPoint::AfterRemove);
         let mut node = Node::new().await;
@@ -308,9 +300,7 @@ async fn nothing_is_left_of_a_sandbox_whose_heart_or_shim_was_killed_at_any_step
         }
         node.pacemaker.memory().report = HeartReport::default();
         node.start_process(None);
-        if isolation(&node).await.is_none() {
-            return;
-        }
+        isolation(&node).await;
         let directory = node.instance_directory(1);
         if !is_of_the_end {
             let running = node.reaches(1, InstanceState::Running).await;

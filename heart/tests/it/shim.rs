@@ -10,12 +10,14 @@ use heart::shim::{
     Ending, ExitRecord, LogLimits, ProcessIdentity, ProcessRecord, Spawner, Started, call_off,
     kill_tree, kill_tree_of, log, request_stop,
 };
+use testing::{SmallDisk, need, require};
 
 use world::{
     Run, Stranger, descendants, descriptors, eventually, kill, server_of_this_process,
     write_escape_artists,
 };
-pub(crate) use world::{SmallDisk, shim_program};
+
+pub(crate) use world::shim_program;
 
 mod world;
 
@@ -497,9 +499,8 @@ fn a_program_that_is_no_shim_is_an_error() {
 
 #[test]
 fn a_full_disk_blocks_the_application_and_loses_nothing() {
-    let Some(disk) = SmallDisk::mount("64k") else {
-        return;
-    };
+    require(&[need::ROOT]);
+    let disk = SmallDisk::new(64 << 10);
     let run = Run::new();
     let mut specification = run
         .shell("i=0; while [ $i -lt 20000 ]; do echo line $i; i=$((i+1)); done; echo end > ended");
@@ -516,7 +517,7 @@ fn a_full_disk_blocks_the_application_and_loses_nothing() {
     });
     let shim = run.process().shim;
     assert!(!run.directory().join("ended").exists());
-    disk.grow("4m");
+    disk.resize(4 << 20);
 
     eventually("it has ended", || !shim.is_alive());
     let chunk = log::read(&specification.log_directory, 0, 1 << 20).unwrap();

@@ -45,9 +45,7 @@ impl Admin {
     /// Makes a cluster and deploys the application.
     pub(crate) async fn with_new_cluster() -> Result<Self> {
         let began = Instant::now();
-        let cluster = NamespaceCluster::start_lifelike(&ROLES, ROOM, MEBIBYTES)
-            .await?
-            .context("the machines cannot be made here")?;
+        let cluster = NamespaceCluster::start_lifelike(&ROLES, ROOM, MEBIBYTES).await?;
         let mut application = TestApp::server(APPLICATION, "body")?;
         application.set("/instances/0/quantity", INSTANCES.into())?;
         cluster.deploy(&application).await?;

@@ -131,7 +131,7 @@ impl NamespaceCluster {
     ///
     /// # Errors
     /// As [`start`](Self::start), and when there is no C compiler.
-    pub async fn start_with_clocks(roles: &[&str]) -> Result<Option<Self>> {
+    pub async fn start_with_clocks(roles: &[&str]) -> Result<Self> {
         Self::start_with_clocks_and_room(roles, 0).await
     }
 
@@ -139,10 +139,8 @@ impl NamespaceCluster {
     ///
     /// # Errors
     /// As [`start_with_clocks`](Self::start_with_clocks).
-    pub async fn start_with_clocks_and_room(roles: &[&str], room: u8) -> Result<Option<Self>> {
-        let Some(mut cluster) = Self::start_with_room(roles, room).await? else {
-            return Ok(None);
-        };
+    pub async fn start_with_clocks_and_room(roles: &[&str], room: u8) -> Result<Self> {
+        let mut cluster = Self::start_with_room(roles, room).await?;
         let machines: Vec<u8> = cluster.machines().collect();
         for machine in machines {
             cluster.end_agent(machine).await?;
@@ -150,7 +148,7 @@ impl NamespaceCluster {
             cluster.start_agent(machine)?;
             cluster.all_take_part().await?;
         }
-        Ok(Some(cluster))
+        Ok(cluster)
     }
 
     /// Sets a machine's clock this many seconds ahead of the real time.

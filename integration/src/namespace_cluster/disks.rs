@@ -3,29 +3,26 @@
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
+use testing::{need, require};
 
 use super::NamespaceCluster;
-use crate::network::{Disk, Stall, disks_or_skip};
+use crate::network::{Disk, Stall};
 
 impl NamespaceCluster {
     /// Like [`start`](Self::start), with a disk of this many mebibytes for each pacemaker.
     ///
     /// # Errors
     /// As [`start`](Self::start), and when a tool refuses.
-    pub async fn start_on_disks(roles: &[&str], mebibytes: u64) -> Result<Option<Self>> {
-        if !disks_or_skip()? {
-            return Ok(None);
-        }
-        let Some(mut cluster) = Self::start(roles).await? else {
-            return Ok(None);
-        };
+    pub async fn start_on_disks(roles: &[&str], mebibytes: u64) -> Result<Self> {
+        require(&[need::ROOT, need::EXT4, need::LOOP_DEVICES]);
+        let mut cluster = Self::start(roles).await?;
         for machine in cluster.with_role("pacemaker") {
             cluster.end_agent(machine).await?;
             cluster.machine_mut(machine)?.put_on_disk(mebibytes)?;
             cluster.start_agent(machine)?;
             cluster.all_take_part().await?;
         }
-        Ok(Some(cluster))
+        Ok(cluster)
     }
 
     /// The disk of a machine, and the process ID of its agent.

@@ -5,11 +5,11 @@ use std::process::Stdio;
 
 use anyhow::{Context as _, Result};
 use tempfile::TempDir;
+use testing::{need, require};
 use tokio::process::Command;
 
 use super::NamespaceCluster;
 use super::machine::{self, Machine};
-use crate::network::disks_or_skip;
 use crate::patience::patience;
 use crate::pm::{PmOutput, pm_program};
 
@@ -22,10 +22,8 @@ impl NamespaceCluster {
     ///
     /// # Errors
     /// As [`start_with_room`](Self::start_with_room), and when a tool refuses.
-    pub async fn start_lifelike(roles: &[&str], room: u8, mebibytes: u64) -> Result<Option<Self>> {
-        if !disks_or_skip()? {
-            return Ok(None);
-        }
+    pub async fn start_lifelike(roles: &[&str], room: u8, mebibytes: u64) -> Result<Self> {
+        require(&[need::ROOT, need::EXT4, need::LOOP_DEVICES]);
         Self::begin(roles, room, Some(mebibytes)).await
     }
 

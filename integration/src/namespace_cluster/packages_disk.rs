@@ -10,7 +10,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 
 use super::NamespaceCluster;
-use crate::network::{disks_or_skip, seen_by};
+use crate::network::seen_by;
 
 /// The file system's own metadata is before this offset, and can always be written.
 const GOOD_BYTES: u64 = 2 << 20;
@@ -34,10 +34,7 @@ impl NamespaceCluster {
     ///
     /// # Errors
     /// If a tool fails.
-    pub fn put_packages_on_disk(&self, machine: u8) -> Result<Option<PackagesDisk>> {
-        if !disks_or_skip()? {
-            return Ok(None);
-        }
+    pub fn put_packages_on_disk(&self, machine: u8) -> Result<PackagesDisk> {
         let agent = self.agent_pid(machine)?;
         let directory = self.data(machine).join("pacemaker/packages");
         let image = self.directory().join(format!("packages-{machine}.disk"));
@@ -52,10 +49,10 @@ impl NamespaceCluster {
             .args(["--target", &agent.to_string(), "--mount"])
             .args(["mount", "-o", "loop"])
             .args([&image, &directory]))?;
-        Ok(Some(PackagesDisk {
+        Ok(PackagesDisk {
             directory: seen_by(agent, &directory),
             image,
-        }))
+        })
     }
 }
 

@@ -60,7 +60,7 @@ async fn changed_variable_reaches_the_build_with_a_rebuild_and_the_cache_with_a_
 }
 
 #[tokio::test]
-async fn node_and_go_are_fetched_if_no_node_has_their_version() -> Result<()> {
+async fn soak_node_and_go_are_fetched_if_no_node_has_their_version() -> Result<()> {
     const NODE: &str =
         "require('http').createServer((_, r) => r.end(process.version)).listen(process.env.PORT)";
     const GO: &str = r#"package main
@@ -69,10 +69,6 @@ async fn node_and_go_are_fetched_if_no_node_has_their_version() -> Result<()> {
             serve := func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte(runtime.Version())) }
             http.ListenAndServe(":"+os.Getenv("PORT"), http.HandlerFunc(serve))
         }"#;
-    if std::env::var_os("PM_TEST_ROUNDS").is_none() {
-        eprintln!("SKIPPED: downloading two languages takes a minute; set PM_TEST_ROUNDS");
-        return Ok(());
-    }
     let dev = DevProcess::start().await?;
     let package = r#"{"engines": {"node": "23.x"}, "scripts": {"start": "node server.js"}}"#;
     let projects = [

@@ -14,9 +14,11 @@ use common::api::certificates::CertificatesView;
 use common::time::Timestamp;
 use integration::{DevOptions, DevProcess, eventually};
 use reqwest::{Certificate, Client, Url};
+use testing::{need, require};
 use tokio_util::sync::CancellationToken;
 
 use self::authority::Authority;
+
 const SHOP: &str = "shop.example.test";
 const ANY: &str = "*.shops.example.test";
 /// How long the authority's certificates live, seconds: each is renewed while the test runs.
@@ -44,9 +46,7 @@ async fn until(cluster: &DevProcess, name: &str) -> Result<Option<Timestamp>> {
 #[tokio::test]
 async fn domains_get_certificates_that_browsers_take_and_new_ones_before_they_end() -> Result<()> {
     let hosts = vec![SHOP.to_owned(), "any.shops.example.test".to_owned()];
-    if !Authority::is_possible()? {
-        return Ok(());
-    }
+    require(&[need::ROOT, need::PEBBLE, need::CHROMIUM, need::CERTUTIL]);
     let hello = Path::new(env!("CARGO_MANIFEST_DIR")).join("../manifests/hello");
     let options = DevOptions {
         https: true,
@@ -97,9 +97,7 @@ async fn domains_get_certificates_that_browsers_take_and_new_ones_before_they_en
 async fn authority_is_followed_through_redirects_and_decides_when_to_renew_and_to_retry()
 -> Result<()> {
     const LIMITED: &str = "limited.example.test";
-    if !Authority::is_possible()? {
-        return Ok(());
-    }
+    require(&[need::ROOT, need::PEBBLE]);
     let options = DevOptions {
         https: true,
         hosts: vec![SHOP.to_owned(), LIMITED.to_owned()],

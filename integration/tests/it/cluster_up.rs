@@ -9,6 +9,7 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, ensure};
 use common::api::{ClusterStatus, MemberPart};
 use integration::{Connection, Load, Released, eventually};
+use testing::{need, require, rounds};
 
 use self::servers::Servers;
 use crate::databases::bucket::{ACCESS_KEY, SECRET, serve_at};
@@ -27,12 +28,6 @@ instances:
 services:
   - {name: files, plugin: paasmaker.service.filesystem}
 "#;
-
-/// The number of additional upgrades; none without `PM_TEST_ROUNDS`.
-fn rounds() -> u32 {
-    let given = std::env::var("PM_TEST_ROUNDS").ok();
-    given.and_then(|rounds| rounds.parse().ok()).unwrap_or(0)
-}
 
 fn ensure_contains(text: &str, expected: &[&str]) -> Result<()> {
     for part in expected {
@@ -75,9 +70,7 @@ async fn status(servers: &Servers) -> Result<ClusterStatus> {
 
 #[tokio::test]
 async fn an_empty_server_serves_an_application_and_later_gets_a_domain() -> Result<()> {
-    let Some(servers) = Servers::boot(1).await? else {
-        return Ok(());
-    };
+    let servers = Servers::boot(1).await?;
     let generated = format!("web.hello.default.{}", servers.hostname(1));
 
     let begun = Instant::now();
@@ -130,9 +123,7 @@ async fn an_empty_server_serves_an_application_and_later_gets_a_domain() -> Resu
 
 #[tokio::test]
 async fn interrupted_runs_firewalls_and_nginx_do_not_prevent_three_pacemakers() -> Result<()> {
-    let Some(servers) = Servers::boot(3).await? else {
-        return Ok(());
-    };
+    let servers = Servers::boot(3).await?;
     close_firewall(&servers, "one", "22").await?;
     close_firewall(&servers, "two", "22, 4250").await?;
     let nginx = format!(
@@ -219,12 +210,9 @@ async fn upgrade_under(servers: &Servers, load: fn(SocketAddr, &str) -> Load) ->
 
 #[tokio::test]
 async fn the_released_program_is_upgraded_without_losing_a_request() -> Result<()> {
-    let Some(servers) = Servers::boot(4).await? else {
-        return Ok(());
-    };
-    let Some(released) = Released::SECOND.program(servers.directory())? else {
-        return Ok(());
-    };
+    require(&[need::RELEASED_PROGRAMS]);
+    let servers = Servers::boot(4).await?;
+    let released = Released::SECOND.program(servers.directory())?;
     let api = servers.port(1, 4250);
     let by_hand = format!(
         r#"old={}
@@ -271,7 +259,7 @@ async fn the_released_program_is_upgraded_without_losing_a_request() -> Result<(
     ensure!(status(&servers).await?.protocol > before.protocol);
     ensure_contains(&servers.run("pm cluster upgrade").await?, &["already runs"])?;
 
-    for _ in 0..rounds() {
+    for _ in 0..rounds(0, 0, 4) {
         servers.run("echo newer >>bin/pm").await?;
         upgrade_under(&servers, |router, host| Load::start(router, host, 4)).await?;
     }
@@ -284,14 +272,9 @@ async fn the_released_program_is_upgraded_without_losing_a_request() -> Result<(
 }
 
 #[tokio::test]
-async fn an_upgrade_stops_at_a_machine_that_does_not_come_back_and_says_how_to_go_back()
+async fn soak_an_upgrade_stops_at_a_machine_that_does_not_come_back_and_says_how_to_go_back()
 -> Result<()> {
-    if rounds() == 0 {
-        return Ok(());
-    }
-    let Some(servers) = Servers::boot(2).await? else {
-        return Ok(());
-    };
+    let servers = Servers::boot(2).await?;
     servers
         .run(&format!(
             "pm up one two; pm deploy {HELLO}; echo newer >>bin/pm"
@@ -338,9 +321,7 @@ async fn an_upgrade_stops_at_a_machine_that_does_not_come_back_and_says_how_to_g
 
 #[tokio::test]
 async fn a_cluster_and_its_data_come_back_after_every_machine_is_lost() -> Result<()> {
-    let Some(servers) = Servers::boot(3).await? else {
-        return Ok(());
-    };
+    let servers = Servers::boot(3).await?;
     let place = servers.directory();
     fs::create_dir_all(place.join("notes/site"))?;
     fs::write(place.join("notes/site/index.html"), "notes")?;

@@ -12,6 +12,7 @@ use common::api::sessions::OPEN_CONSOLE;
 use flate2::read::GzDecoder;
 use integration::DevProcess;
 use reqwest::StatusCode;
+use testing::{need, require};
 use tokio::process::Command;
 
 use crate::repositories::{Forge, PASSWORD};
@@ -19,31 +20,13 @@ use crate::repositories::{Forge, PASSWORD};
 /// How long a day may take: a browser and some deployments without optimisation, beside other tests.
 const PATIENCE: Duration = Duration::from_secs(300);
 
-/// What drives the browser; `.ci/run` installs it.
-fn modules() -> Result<Option<PathBuf>> {
-    let home = std::env::var_os("HOME").unwrap_or_default();
-    let place = Path::new(&home).join(".cache/paasmaker/playwright");
-    let is_there = place.join("node_modules/playwright-core").is_dir();
-    if is_there && Path::new("/usr/bin/chromium").exists() {
-        return Ok(Some(place));
-    }
-    ensure!(
-        std::env::var_os("CI").is_none(),
-        "playwright-core or chromium is missing"
-    );
-    println!("SKIPPED: playwright-core or chromium is not installed; .ci/run shows how");
-    Ok(None)
-}
-
 fn stories() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/console")
 }
 
-/// Tells a story in the browser; without one there is nothing to tell.
+/// Runs a script in the browser.
 pub(crate) async fn tell(story: &str, dev: &DevProcess, arguments: &[&str]) -> Result<()> {
-    let Some(modules) = modules()? else {
-        return Ok(());
-    };
+    let modules = need::PLAYWRIGHT.path();
     let told = Command::new("node")
         .arg(stories().join(story).with_extension("mjs"))
         .arg(modules)
@@ -71,6 +54,7 @@ async fn invite(dev: &DevProcess, name: &str) -> Result<String> {
 
 #[tokio::test]
 async fn a_day_with_the_console() -> Result<()> {
+    require(&[need::NODE, need::CHROMIUM, need::PLAYWRIGHT]);
     let dev = DevProcess::start().await?;
     let forge = Forge::start(&dev).await?;
     for file in ["app.py", "manifest.yml"] {

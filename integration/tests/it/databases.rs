@@ -136,11 +136,8 @@ async fn data_moves_by_files(dev: &DevProcess, database: &Value) -> Result<()> {
 
 #[tokio::test]
 async fn application_of_2013_has_its_postgres() -> Result<()> {
+    let server = servers::postgres().await?;
     let dev = DevProcess::start().await?;
-    let Some(server) = servers::postgres().await? else {
-        dev.passed();
-        return Ok(());
-    };
     let shop = application("shop", POSTGRES, COUNT_IN_POSTGRES)?;
     let said = server.offer(&dev, POSTGRES, "admin").await?;
     assert!(said.contains("PostgreSQL"), "{said}");
@@ -199,11 +196,8 @@ async fn deploy_until_it_waits(dev: &DevProcess, source: &TestApp, why: &str) ->
 
 #[tokio::test]
 async fn deployment_waits_for_a_server_that_is_away() -> Result<()> {
+    let mut server = servers::postgres().await?;
     let dev = DevProcess::start().await?;
-    let Some(mut server) = servers::postgres().await? else {
-        dev.passed();
-        return Ok(());
-    };
     server.offer(&dev, POSTGRES, "admin").await?;
     server.kill().await?;
     let shop = application("shop", POSTGRES, COUNT_IN_POSTGRES)?;
@@ -221,11 +215,8 @@ async fn deployment_waits_for_a_server_that_is_away() -> Result<()> {
 
 #[tokio::test]
 async fn deployment_waits_for_a_server_that_is_slow_or_full() -> Result<()> {
+    let server = servers::postgres().await?;
     let dev = DevProcess::start().await?;
-    let Some(server) = servers::postgres().await? else {
-        dev.passed();
-        return Ok(());
-    };
     server.offer(&dev, POSTGRES, "admin").await?;
     let counts = |name: &'static str| application(name, POSTGRES, COUNT_IN_POSTGRES);
     let (slow, full) = (counts("slow")?, counts("full")?);
@@ -251,11 +242,8 @@ async fn deployment_waits_for_a_server_that_is_slow_or_full() -> Result<()> {
 
 #[tokio::test]
 async fn application_of_2013_has_its_mysql() -> Result<()> {
+    let server = servers::mariadb().await?;
     let dev = DevProcess::start().await?;
-    let Some(server) = servers::mariadb().await? else {
-        dev.passed();
-        return Ok(());
-    };
     let said = server.offer(&dev, MYSQL, "admin").await?;
     assert!(said.contains("MariaDB"), "{said}");
     let shop = application("shop", MYSQL, COUNT_IN_MYSQL)?;

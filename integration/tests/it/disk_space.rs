@@ -6,25 +6,24 @@ use anyhow::{Context as _, Result, ensure};
 use common::api::disks::NodeDisk;
 use integration::{DevProcess, PmOutput, TestApp, eventually};
 use nix::sys::signal::Signal;
+use testing::{need, require};
 
-use crate::databases::{POSTGRES, application, servers};
-use crate::full_disk::SmallDisk;
+use crate::databases::{POSTGRES, application};
+use crate::full_disk::DataDisk;
 use crate::support::{body, deploy};
 
 const MEGABYTE: u64 = 1_000_000;
 
-/// A development cluster whose data is on a disk of its own; none without root. The disk comes first, so that it is
+/// A development cluster whose data is on a disk of its own. The disk comes first, so that it is
 /// unmounted only after the cluster's processes were stopped.
-async fn on_disk(size: &str) -> Result<Option<(SmallDisk, DevProcess)>> {
+async fn on_disk(size: usize) -> Result<(DataDisk, DevProcess)> {
+    require(&[need::ROOT]);
     let mut dev = DevProcess::start().await?;
     dev.end_by(Signal::SIGTERM).await?;
-    let Some(disk) = SmallDisk::replace(&dev.data(), size)? else {
-        dev.passed();
-        return Ok(None);
-    };
+    let disk = DataDisk::replace(&dev.data(), size)?;
     dev.spawn()?;
     dev.ready().await?;
-    Ok(Some((disk, dev)))
+    Ok((disk, dev))
 }
 
 /// Deploys a site with two megabytes that cannot be compressed.
@@ -46,9 +45,7 @@ async fn measure(dev: &DevProcess) -> Result<NodeDisk> {
 
 #[tokio::test]
 async fn deleted_applications_and_old_versions_free_a_crowded_disk() -> Result<()> {
-    let Some((disk, mut dev)) = on_disk("size=400m").await? else {
-        return Ok(());
-    };
+    let (disk, mut dev) = on_disk(400 << 20).await?;
     for text in ["one", "two", "three", "four"] {
         deploy_noise(&dev, "shop", text).await?;
     }
@@ -104,12 +101,8 @@ async fn deleted_applications_and_old_versions_free_a_crowded_disk() -> Result<(
 
 #[tokio::test]
 async fn rows_and_services_can_be_deleted_on_a_full_disk() -> Result<()> {
-    if !servers::has_postgres()? {
-        return Ok(());
-    }
-    let Some((disk, mut dev)) = on_disk("size=200m").await? else {
-        return Ok(());
-    };
+    require(&[need::POSTGRES]);
+    let (disk, mut dev) = on_disk(200 << 20).await?;
     deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
     let shell = async |statement: &str| {
         let output =

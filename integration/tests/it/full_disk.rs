@@ -5,68 +5,52 @@
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use common::api::CreateWorkspace;
 use common::id::WorkspaceStub;
 use integration::{DevProcess, TestApp, eventually};
-use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::signal::Signal;
 use serde_json::Value;
+use testing::{need, require};
 
 use crate::databases::backups::tested;
-use crate::databases::{POSTGRES, application, servers};
+use crate::databases::{POSTGRES, application};
 use crate::support::{body, deploy};
 
 /// A log, and more than the reserve below which a pacemaker takes nothing in.
-const DISK: &str = "size=64m";
+const DISK: usize = 64 << 20;
 /// Everything of a `pm dev`, and a package once.
-const DISK_OF_ALL: &str = "size=120m";
+const DISK_OF_ALL: usize = 120 << 20;
 /// What fits into the store, and not unpacked beside it.
 const LARGE_BYTES: usize = 50_000_000;
 /// Leaves less than that reserve, and more than what is under way needs.
 const MOST_BYTES: usize = 48 << 20;
 /// Everything of a `pm dev` with a managed PostgreSQL.
-const DISK_WITH_DATABASE: &str = "size=400m";
+const DISK_WITH_DATABASE: usize = 400 << 20;
 /// What is acknowledged before the disk is full.
 const ACKNOWLEDGED: usize = 20;
 
 /// A small file system in place of a directory.
-pub(crate) struct SmallDisk {
-    path: PathBuf,
-}
+pub(crate) struct DataDisk(testing::SmallDisk);
 
-impl SmallDisk {
-    /// Moves what is in `path` to a small disk there; `None` where only root may.
-    pub(crate) fn replace(path: &Path, size: &str) -> Result<Option<Self>> {
-        if !nix::unistd::geteuid().is_root() {
-            println!("SKIPPED: mounting a small disk needs root");
-            return Ok(None);
-        }
+impl DataDisk {
+    /// Moves what is in `path` to a small disk there.
+    pub(crate) fn replace(path: &Path, size: usize) -> Result<Self> {
         let aside = path.with_extension("aside");
         std::fs::rename(path, &aside)?;
         std::fs::create_dir(path)?;
-        mount(
-            Some("tmpfs"),
-            path,
-            Some("tmpfs"),
-            MsFlags::empty(),
-            Some(size),
-        )
-        .context("mounting a small disk")?;
-        let disk = Self {
-            path: path.to_owned(),
-        };
+        let disk = Self(testing::SmallDisk::mount(path, size));
         let copied = std::process::Command::new("cp")
             .arg("-a")
             .arg(aside.join("."))
             .arg(path)
             .status()?;
         ensure!(copied.success(), "copying to the small disk");
-        Ok(Some(disk))
+        Ok(disk)
     }
 
     pub(crate) fn ballast(&self) -> PathBuf {
-        self.path.join("ballast")
+        self.0.path().join("ballast")
     }
 
     /// Leaves little room.
@@ -84,12 +68,6 @@ impl SmallDisk {
     }
 }
 
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        umount2(&self.path, MntFlags::MNT_DETACH).ok();
-    }
-}
-
 fn workspace(number: usize) -> Result<CreateWorkspace> {
     Ok(CreateWorkspace {
         name: format!("kept {number}"),
@@ -100,13 +78,11 @@ fn workspace(number: usize) -> Result<CreateWorkspace> {
 
 #[tokio::test]
 async fn a_full_disk_loses_nothing_that_was_acknowledged() -> Result<()> {
+    require(&[need::ROOT]);
     let mut dev = DevProcess::start().await?;
     deploy(&dev, &TestApp::site("hello", "one")?).await?;
     dev.end_by(Signal::SIGTERM).await?;
-    let Some(disk) = SmallDisk::replace(&dev.data().join("pacemaker"), DISK)? else {
-        dev.passed();
-        return Ok(());
-    };
+    let disk = DataDisk::replace(&dev.data().join("pacemaker"), DISK)?;
     dev.spawn()?;
     dev.ready().await?;
     let client = dev.client()?;
@@ -179,13 +155,11 @@ fn noise(length: usize) -> Vec<u8> {
 
 #[tokio::test]
 async fn a_package_that_does_not_fit_beside_itself_leaves_room_for_changes() -> Result<()> {
+    require(&[need::ROOT]);
     let mut dev = DevProcess::start().await?;
     deploy(&dev, &TestApp::site("hello", "one")?).await?;
     dev.end_by(Signal::SIGTERM).await?;
-    let Some(disk) = SmallDisk::replace(&dev.data(), DISK_OF_ALL)? else {
-        dev.passed();
-        return Ok(());
-    };
+    let disk = DataDisk::replace(&dev.data(), DISK_OF_ALL)?;
     dev.spawn()?;
     dev.ready().await?;
 
@@ -225,15 +199,10 @@ async fn a_package_that_does_not_fit_beside_itself_leaves_room_for_changes() -> 
 
 #[tokio::test]
 async fn restores_copies_and_deletions_on_a_full_disk_change_no_data() -> Result<()> {
-    if !servers::has_postgres()? {
-        return Ok(());
-    }
+    require(&[need::ROOT, need::POSTGRES]);
     let mut dev = DevProcess::start().await?;
     dev.end_by(Signal::SIGTERM).await?;
-    let Some(disk) = SmallDisk::replace(&dev.data(), DISK_WITH_DATABASE)? else {
-        dev.passed();
-        return Ok(());
-    };
+    let disk = DataDisk::replace(&dev.data(), DISK_WITH_DATABASE)?;
     dev.spawn()?;
     dev.ready().await?;
     deploy(&dev, &application("shop", POSTGRES, "true")?).await?;

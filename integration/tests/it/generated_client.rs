@@ -1,24 +1,15 @@
 //! A client that a program wrote from `/v1/openapi.json` is all that one needs.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::{DevProcess, patience};
+use testing::need;
 use tokio::process::Command;
-
-/// Widely used, and it takes OpenAPI 3.1; `.ci/run` installs it.
-const GENERATOR: &str = "openapi-python-client";
 
 #[tokio::test]
 async fn client_that_was_generated_from_the_document_deploys_and_deletes() -> Result<()> {
-    let Some(generator) = generator() else {
-        assert!(
-            std::env::var_os("CI").is_none(),
-            "{GENERATOR} is not installed"
-        );
-        println!("SKIPPED: {GENERATOR} is not installed; install it with pip");
-        return Ok(());
-    };
+    let generator = need::CLIENT_GENERATOR.path();
     let dev = DevProcess::start().await?;
     let document = format!("{}/v1/openapi.json", dev.api()?);
     let package = dev.directory().join("generated/paasmaker");
@@ -28,7 +19,9 @@ async fn client_that_was_generated_from_the_document_deploys_and_deletes() -> Re
     generate
         .args(["generate", "--meta", "none", "--url", &document])
         .arg("--output-path")
-        .arg(&package);
+        .arg(&package)
+        // It formats its output with a program of its own environment.
+        .env("PATH", generator.with_file_name(""));
     let said = output(generate).await?;
     // It leaves out what it does not understand, and succeeds.
     ensure!(!said.contains("WARNING"), "{said}");
@@ -51,13 +44,6 @@ async fn client_that_was_generated_from_the_document_deploys_and_deletes() -> Re
     output(deploy).await?;
     dev.passed();
     Ok(())
-}
-
-/// The program in the `PATH`, where it really lies.
-fn generator() -> Option<PathBuf> {
-    let path = std::env::var_os("PATH")?;
-    let mut places = std::env::split_paths(&path).map(|place| place.join(GENERATOR));
-    places.find_map(|program| program.canonicalize().ok())
 }
 
 /// Everything that a program says, which has to succeed.

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use integration::{DevProcess, PmOutput, eventually};
+use testing::{need, require};
 
 use self::registry::Registry;
 use crate::sources::{commit, git};
@@ -31,10 +32,8 @@ ENTRYPOINT ["/httpd", "-f", "-h", "/www"]
 "#;
 
 /// A cluster for which the registry stands in for Docker Hub.
-async fn cluster() -> Result<Option<(DevProcess, Registry)>> {
-    let Some(registry) = Registry::start().await? else {
-        return Ok(None);
-    };
+async fn cluster() -> Result<(DevProcess, Registry)> {
+    let registry = Registry::start().await?;
     let dev = DevProcess::start().await?;
     let refused = dev
         .pm(&["deploy", &format!("{}/library/busybox:1", registry.host)])
@@ -57,7 +56,7 @@ async fn cluster() -> Result<Option<(DevProcess, Registry)>> {
     PmOutput::with_input(&dev.config_home(), &add, "open-sesame\n")
         .await?
         .success()?;
-    Ok(Some((dev, registry)))
+    Ok((dev, registry))
 }
 
 async fn pm(dev: &DevProcess, words: &str) -> Result<String> {
@@ -100,9 +99,7 @@ async fn deploy(dev: &DevProcess, name: &str, files: &[(&str, &str)]) -> Result<
 
 #[tokio::test]
 async fn a_volume_survives_updates_a_rollback_and_a_restore_with_its_owners() -> Result<()> {
-    let Some((dev, registry)) = cluster().await? else {
-        return Ok(());
-    };
+    let (dev, registry) = cluster().await?;
     registry.push("acme/site:1", SITE).await?;
     pm(&dev, "deploy acme/site:1 --auto-update").await?;
     assert_eq!(page(&dev, "site").await?, "first\n");
@@ -161,9 +158,7 @@ async fn a_volume_survives_updates_a_rollback_and_a_restore_with_its_owners() ->
 
 #[tokio::test]
 async fn images_on_the_same_port_see_nothing_of_each_other_and_outlive_the_agent() -> Result<()> {
-    let Some((mut dev, registry)) = cluster().await? else {
-        return Ok(());
-    };
+    let (mut dev, registry) = cluster().await?;
     registry.push("acme/site:1", SITE).await?;
     registry.push("acme/bare:1", BARE).await?;
     pm(&dev, "deploy acme/site:1 --auto-update").await?;
@@ -219,9 +214,7 @@ async fn images_on_the_same_port_see_nothing_of_each_other_and_outlive_the_agent
 
 #[tokio::test]
 async fn a_dockerfile_is_built_with_its_arguments_and_secrets() -> Result<()> {
-    let Some((dev, _registry)) = cluster().await? else {
-        return Ok(());
-    };
+    let (dev, _registry) = cluster().await?;
     let dockerfile = r#"FROM busybox:1 AS first
 ARG WHO=default
 COPY . /source
@@ -249,9 +242,7 @@ CMD ["httpd", "-f", "-p", "8000", "-h", "/srv"]
 
 #[tokio::test]
 async fn a_pushed_divio_project_is_built_and_migrated_and_listens_on_port_80() -> Result<()> {
-    let Some((dev, _registry)) = cluster().await? else {
-        return Ok(());
-    };
+    let (dev, _registry) = cluster().await?;
     let project = dev.directory().join("divio");
     fs::create_dir_all(project.join(".divio"))?;
     fs::write(project.join(".divio/config.json"), "{}")?;
@@ -288,13 +279,8 @@ async fn a_pushed_divio_project_is_built_and_migrated_and_listens_on_port_80() -
 #[tokio::test]
 async fn the_services_of_a_compose_file_reach_each_other_and_their_database_by_name() -> Result<()>
 {
-    if !Path::new("/usr/bin/redis-server").exists() {
-        eprintln!("SKIPPED: Redis is not installed");
-        return Ok(());
-    }
-    let Some((dev, _registry)) = cluster().await? else {
-        return Ok(());
-    };
+    require(&[need::REDIS]);
+    let (dev, _registry) = cluster().await?;
     let compose = r#"services:
   web:
     image: busybox:${TAG:-1}
@@ -350,12 +336,9 @@ async fn the_services_of_a_compose_file_reach_each_other_and_their_database_by_n
 
 #[tokio::test]
 async fn an_ordinary_program_gets_a_fixed_port_and_its_own_debian_package() -> Result<()> {
-    if !nix::unistd::geteuid().is_root()
-        || !Path::new("/usr/bin/apt-get").exists()
-        || Path::new("/usr/bin/figlet").exists()
-    {
-        eprintln!("SKIPPED: `apt` needs root and a Debian system without figlet");
-        return Ok(());
+    require(&[need::ROOT, need::APT, need::NFTABLES]);
+    if Path::new("/usr/bin/figlet").exists() {
+        need::NO_FIGLET.skip();
     }
     let dev = DevProcess::start().await?;
     let manifest = "manifest: {format: 1}

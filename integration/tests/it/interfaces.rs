@@ -1,6 +1,4 @@
 //! What released versions let people and programs type, write and ask is still there.
-//!
-//! The interfaces of the second release contain those of the first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,9 +8,10 @@ use serde_json::Value;
 
 #[tokio::test]
 async fn every_released_verb_and_flag_is_still_there() -> Result<()> {
-    let Some(text) = Released::SECOND.text("cli.txt")? else {
-        return Ok(());
-    };
+    let texts = Released::ALL
+        .iter()
+        .map(|released| released.text("cli.txt"));
+    let text = texts.collect::<Result<String, _>>()?;
     let mut flags: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     // The others say what comes after the flags.
     for line in text.lines().filter(|line| line.starts_with("pm")) {
@@ -39,9 +38,8 @@ async fn every_released_verb_and_flag_is_still_there() -> Result<()> {
 
 #[tokio::test]
 async fn every_released_key_of_a_manifest_is_still_there() -> Result<()> {
-    let Some(text) = Released::SECOND.text("manifest.schema.json")? else {
-        return Ok(());
-    };
+    // Each schema contains those before it.
+    let text = Released::THIRD.text("manifest.schema.json")?;
     let home = tempfile::tempdir()?;
     let now = PmOutput::of(home.path(), &["validate", "--schema"]).await?;
 

@@ -4,22 +4,12 @@ use std::path::Path;
 
 use anyhow::Result;
 use integration::{DevProcess, eventually};
+use testing::{need, require};
 
 use crate::support::body;
 
-/// Deploys a sample, unless its language is not installed where instances look for programs.
-async fn check(language: &str, program: &str, package: &str) -> Result<()> {
-    let directories = ["/usr/local/bin", "/usr/bin", "/usr/sbin"].map(std::fs::read_dir);
-    let mut programs = directories.into_iter().flatten().flatten().flatten();
-    // The name of some has their version.
-    if !programs.any(|found| found.file_name().to_string_lossy().starts_with(program)) {
-        let lack =
-            format!("the sample manifests/{language} needs {program}: apt-get install {package}");
-        // Continuous integration installs them, so that nothing is left out unseen.
-        anyhow::ensure!(std::env::var_os("CI").is_none(), "{lack}");
-        eprintln!("SKIPPED: {lack}");
-        return Ok(());
-    }
+/// Deploys the sample of a language.
+async fn check(language: &str) -> Result<()> {
     let dev = DevProcess::start().await?;
     let sample = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../manifests")
@@ -44,17 +34,19 @@ async fn check(language: &str, program: &str, package: &str) -> Result<()> {
 
 #[tokio::test]
 async fn the_sample_in_python_answers() -> Result<()> {
-    check("python", "python3", "python3").await
+    check("python").await
 }
 
 #[tokio::test]
 async fn the_sample_in_javascript_answers() -> Result<()> {
-    check("node", "node", "nodejs").await
+    require(&[need::NODE]);
+    check("node").await
 }
 
 #[tokio::test]
 async fn the_sample_in_php_answers() -> Result<()> {
-    check("php", "php-fpm", "php-fpm").await
+    require(&[need::PHP_FPM]);
+    check("php").await
 }
 
 /// `pip` is a script whose first line names the directory that the environment was made in.
@@ -78,18 +70,7 @@ instances:
 
 #[tokio::test]
 async fn virtual_environment_works_where_it_was_not_made() -> Result<()> {
-    if std::process::Command::new("python3")
-        .args(["-c", "import ensurepip"])
-        .status()
-        .is_ok_and(|status| !status.success())
-    {
-        anyhow::ensure!(
-            std::env::var_os("CI").is_none(),
-            "apt-get install python3-venv"
-        );
-        eprintln!("SKIPPED: virtual environments need python3-venv");
-        return Ok(());
-    }
+    require(&[need::VENV]);
     let dev = DevProcess::start().await?;
     let source = tempfile::tempdir()?;
     std::fs::write(source.path().join("manifest.yml"), ENVIRONMENT)?;

@@ -1,16 +1,15 @@
 //! What an admin's Prometheus sees of a cluster, with the files of `packaging/prometheus`.
 
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::{ALL_ROLES, NamespaceCluster, PortRange, TestApp, eventually};
 use serde_json::Value;
+use testing::{need, require};
 use tokio::process::{Child, Command};
 
-/// What Debian's package `prometheus` has.
-const TOOLS: [&str; 2] = ["prometheus", "promtool"];
 const APPLICATION: &str = "shopfront";
 
 /// A file for Prometheus as it is shipped, or the manual.
@@ -68,21 +67,6 @@ fn every_alert_leads_to_a_section_of_the_manual() -> Result<()> {
         );
     }
     Ok(())
-}
-
-/// True where Prometheus is installed; said loudly where not.
-fn is_installed() -> Result<bool> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let places: Vec<PathBuf> = std::env::split_paths(&path).collect();
-    let is_there = |tool| places.iter().any(|place| place.join(tool).exists());
-    if TOOLS.into_iter().all(is_there) {
-        return Ok(true);
-    }
-    let lack = "Prometheus is not installed: apt-get install --no-install-recommends prometheus";
-    // Continuous integration installs it, so that nothing is left out unseen.
-    ensure!(std::env::var_os("CI").is_none(), "{lack}");
-    eprintln!("SKIPPED: {lack}");
-    Ok(false)
 }
 
 /// A Prometheus that watches a cluster.
@@ -188,12 +172,8 @@ fn configuration(cluster: &NamespaceCluster, directory: &Path) -> Result<String>
 
 #[tokio::test]
 async fn prometheus_watches_a_cluster_and_says_when_a_machine_is_lost() -> Result<()> {
-    if !is_installed()? {
-        return Ok(());
-    }
-    let Some(mut cluster) = NamespaceCluster::start(&[ALL_ROLES, "heart,router"]).await? else {
-        return Ok(());
-    };
+    require(&[need::PROMETHEUS]);
+    let mut cluster = NamespaceCluster::start(&[ALL_ROLES, "heart,router"]).await?;
     cluster.deploy(&TestApp::site(APPLICATION, "one")?).await?;
     cluster.answers_through(&[1, 2], APPLICATION).await?;
     let loads = [1, 2].map(|machine| cluster.load(machine, APPLICATION, 1));

@@ -7,8 +7,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Connection, Network, eventually, network_or_skip};
+use integration::{Connection, Network, eventually};
 use tempfile::TempDir;
+use testing::{need, require};
 
 /// Where each machine serves.
 const PORT: u16 = 8000;
@@ -22,10 +23,8 @@ struct Room {
 }
 
 impl Room {
-    async fn open(machines: u8) -> Result<Option<Self>> {
-        let Some(network) = network_or_skip(machines)? else {
-            return Ok(None);
-        };
+    async fn open(machines: u8) -> Result<Self> {
+        let network = Network::build(machines)?;
         let directory = tempfile::tempdir()?;
         let room = Self { network, directory };
         std::fs::write(room.boot_id(), "7f3c2a5e-0000-4000-8000-000000000001\n")?;
@@ -38,7 +37,7 @@ impl Room {
             })
             .await?;
         }
-        Ok(Some(room))
+        Ok(room)
     }
 
     fn boot_id(&self) -> PathBuf {
@@ -116,9 +115,7 @@ impl Room {
 
 #[tokio::test]
 async fn faults_cut_what_they_say_and_no_more() -> Result<()> {
-    let Some(room) = Room::open(3).await? else {
-        return Ok(());
-    };
+    let room = Room::open(3).await?;
     let all = ["1>2", "1>3", "2>1", "2>3", "3>1", "3>2"];
     ensure!(room.reached().await? == all);
 
@@ -144,9 +141,7 @@ async fn faults_cut_what_they_say_and_no_more() -> Result<()> {
 
 #[tokio::test]
 async fn a_narrow_cable_is_slow() -> Result<()> {
-    let Some(room) = Room::open(2).await? else {
-        return Ok(());
-    };
+    let room = Room::open(2).await?;
     // Half a megabit through a cable of one megabit.
     std::fs::write(room.directory.path().join("large"), vec![b'x'; 64 * 1024])?;
     room.network.narrow(1, "1mbit")?;
@@ -180,9 +175,7 @@ async fn a_narrow_cable_is_slow() -> Result<()> {
 
 #[tokio::test]
 async fn a_power_cut_ends_every_process_of_the_machine_and_no_other() -> Result<()> {
-    let Some(room) = Room::open(2).await? else {
-        return Ok(());
-    };
+    let room = Room::open(2).await?;
     room.run(1, "setsid sh -c 'sleep 1000 & sleep 1000 & wait'")?;
     eventually("the machine is busy", || async {
         (room.network.processes(1).ok()?.len() >= 4).then_some(())
@@ -198,9 +191,7 @@ async fn a_power_cut_ends_every_process_of_the_machine_and_no_other() -> Result<
 
 #[tokio::test]
 async fn a_machine_has_a_boot_id_of_its_own() -> Result<()> {
-    let Some(room) = Room::open(1).await? else {
-        return Ok(());
-    };
+    let room = Room::open(1).await?;
     let mut command = room
         .network
         .command(1, &room.boot_id(), None, Path::new("cat"));
@@ -215,9 +206,7 @@ async fn a_machine_has_a_boot_id_of_its_own() -> Result<()> {
 async fn what_a_dead_test_left_is_removed_by_the_next() -> Result<()> {
     /// Held by who owns or removes what has this number, which no network takes.
     const LOCK: &str = "/run/paasmaker-test-networks/250";
-    if network_or_skip(1)?.is_none() {
-        return Ok(());
-    }
+    require(&[need::ROOT, need::IPROUTE, need::NFTABLES]);
     // Nobody removes what is half made: a test that builds its network holds the lock too.
     let owner = File::create(LOCK)?;
     owner.lock()?;
@@ -227,9 +216,9 @@ async fn what_a_dead_test_left_is_removed_by_the_next() -> Result<()> {
     let mut process = stay_in(&left)?;
 
     drop(owner);
-    let network = network_or_skip(1)?;
+    let network = Network::build(1)?;
 
-    ensure!(network.is_some());
+    drop(network);
     // A test beside this one may have been the next, and still be at it.
     eventually("what was left is gone", || async {
         let is_gone = !Path::new("/run/netns").join(&left).exists();

@@ -8,6 +8,7 @@ use integration::{DevOptions, DevProcess, PmOutput, TestApp, eventually};
 use serde::Deserialize;
 use serde_json::Value;
 use tempfile::TempDir;
+use testing::{need, require};
 use tokio::process::{Child, Command};
 
 use crate::support::{deploy, write_certificate};
@@ -34,16 +35,8 @@ pub(crate) struct Received {
 }
 
 impl Receivers {
-    /// None without `aiosmtpd`.
-    pub(crate) async fn start(address: &str) -> Result<Option<Self>> {
-        let found = Command::new(PYTHON)
-            .args(["-c", "import aiosmtpd"])
-            .output()
-            .await;
-        if !found.is_ok_and(|output| output.status.success()) {
-            println!("SKIPPED: notifications need the package python3-aiosmtpd");
-            return Ok(None);
-        }
+    pub(crate) async fn start(address: &str) -> Result<Self> {
+        require(&[need::AIOSMTPD]);
         let directory = tempfile::tempdir()?;
         write_certificate(directory.path())?;
         let mut command = Command::new(PYTHON);
@@ -53,7 +46,7 @@ impl Receivers {
             serde_json::from_slice(&std::fs::read(directory.path().join("ports")).ok()?).ok()
         })
         .await?;
-        Ok(Some(Self {
+        Ok(Self {
             http: format!("http://{address}:{http}"),
             smtp: format!("smtp://{address}:{smtp}"),
             secure_smtp: [
@@ -62,7 +55,7 @@ impl Receivers {
             ],
             directory,
             _process: process,
-        }))
+        })
     }
 
     /// Adds a channel that leads to `path`; `arguments` follow `pm notify add`.
@@ -192,9 +185,7 @@ async fn check_formats(receivers: &Receivers) -> Result<()> {
 
 #[tokio::test]
 async fn a_failed_deployment_is_reported_in_every_format_and_so_is_its_end() -> Result<()> {
-    let Some(receivers) = Receivers::start("127.0.0.1").await? else {
-        return Ok(());
-    };
+    let receivers = Receivers::start("127.0.0.1").await?;
     let dev = DevProcess::start().await?;
     for name in ["shop", "blog"] {
         deploy(&dev, &TestApp::site(name, "one")?).await?;
@@ -241,9 +232,7 @@ async fn a_failed_deployment_is_reported_in_every_format_and_so_is_its_end() -> 
 #[tokio::test]
 async fn email_is_sent_with_tls_and_a_login_and_the_replies_of_the_server_stay_private()
 -> Result<()> {
-    let Some(receivers) = Receivers::start("127.0.0.1").await? else {
-        return Ok(());
-    };
+    let receivers = Receivers::start("127.0.0.1").await?;
     let options = DevOptions {
         trusted: Some(receivers.directory.path().join("certificate.pem")),
         ..DevOptions::default()

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::{DevProcess, PmOutput, TestApp, pm_program};
+use testing::{need, require};
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
@@ -15,16 +16,6 @@ use crate::console;
 const REDIRECT_URI: &str = "http://127.0.0.1:4259/";
 /// How long a browser and a provider may take.
 const PATIENCE: Duration = Duration::from_secs(60);
-
-/// The provider's packages; `.ci/run` installs them.
-fn modules() -> Option<PathBuf> {
-    let home = std::env::var_os("HOME")?;
-    let place = Path::new(&home).join(".cache/paasmaker/oidc-provider");
-    place
-        .join("node_modules/oidc-provider")
-        .is_dir()
-        .then_some(place)
-}
 
 fn sources() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/openid")
@@ -106,11 +97,8 @@ async fn with_device(dev: &DevProcess, user: &str) -> Result<(bool, String)> {
 
 #[tokio::test]
 async fn people_log_in_at_a_provider_whose_groups_have_roles() -> Result<()> {
-    let Some(modules) = modules() else {
-        ensure!(std::env::var_os("CI").is_none(), "oidc-provider is missing");
-        println!("SKIPPED: oidc-provider is not installed; .ci/run shows how");
-        return Ok(());
-    };
+    require(&[need::NODE, need::CHROMIUM, need::PLAYWRIGHT]);
+    let modules = need::OIDC_PROVIDER.path();
     let dev = DevProcess::start().await?;
     let port = dev.router()?.port();
     let console = format!("http://paasmaker.localhost:{port}");

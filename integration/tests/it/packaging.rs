@@ -6,6 +6,7 @@ use std::process::{Command, Output};
 
 use anyhow::{Context as _, Result, ensure};
 use integration::{DevOptions, DevProcess, eventually, pm_program};
+use testing::{need, require};
 
 use crate::support::body;
 
@@ -32,20 +33,6 @@ fn said(command: &mut Command) -> Result<String> {
     Ok(stdout.into_owned())
 }
 
-/// False where packages cannot be made, which is said.
-fn has_tools() -> Result<bool> {
-    for tool in ["dpkg-deb", "man"] {
-        if Command::new(tool).arg("--version").output().is_err() {
-            let lack = format!("{tool} is missing: apt-get install dpkg man-db");
-            // Continuous integration has both, so that nothing is left out unseen.
-            ensure!(std::env::var_os("CI").is_none(), "{lack}");
-            eprintln!("SKIPPED: {lack}");
-            return Ok(false);
-        }
-    }
-    Ok(true)
-}
-
 /// Makes a package of the `pm` under test. Compressing an unoptimized program takes a minute, so it is left out.
 fn package(directory: &Path) -> Result<PathBuf> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/package");
@@ -65,9 +52,7 @@ fn unpack(package: &Path, root: &Path) -> Result<()> {
 
 #[tokio::test]
 async fn what_the_package_installs_serves_an_application() -> Result<()> {
-    if !has_tools()? {
-        return Ok(());
-    }
+    require(&[need::DPKG, need::MAN]);
     let directory = tempfile::tempdir()?;
     let root = directory.path().join("root");
     unpack(&package(directory.path())?, &root)?;
@@ -91,9 +76,7 @@ async fn what_the_package_installs_serves_an_application() -> Result<()> {
 
 #[test]
 fn what_goes_with_the_program_is_in_its_place() -> Result<()> {
-    if !has_tools()? {
-        return Ok(());
-    }
+    require(&[need::DPKG, need::MAN]);
     let directory = tempfile::tempdir()?;
     let root = directory.path().join("root");
     unpack(&package(directory.path())?, &root)?;
@@ -141,9 +124,7 @@ fn what_goes_with_the_program_is_in_its_place() -> Result<()> {
 
 #[test]
 fn equal_packages_have_equal_bytes() -> Result<()> {
-    if !has_tools()? {
-        return Ok(());
-    }
+    require(&[need::DPKG, need::MAN]);
     let directory = tempfile::tempdir()?;
 
     let packages = ["a", "b"].map(|name| package(&directory.path().join(name)));

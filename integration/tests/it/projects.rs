@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use integration::{DevProcess, eventually};
+use testing::{need, require};
 
 use crate::sources::git;
 use crate::support::body;
@@ -199,10 +200,7 @@ services:
     environment: {QUEUE: 'redis://queue'}
   queue: {image: redis}
 "#;
-    if !Path::new("/usr/bin/redis-server").exists() {
-        eprintln!("SKIPPED: this needs redis-server");
-        return Ok(());
-    }
+    require(&[need::REDIS]);
     let dev = DevProcess::start().await?;
     let source = tempfile::tempdir()?;
     fs::write(source.path().join("compose.yaml"), COMPOSE)?;

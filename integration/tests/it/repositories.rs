@@ -10,6 +10,7 @@ use common::api::NoQuery;
 use common::api::packages::SOURCE;
 use integration::{DevProcess, PmOutput, eventually};
 use serde_json::{Value, json};
+use testing::{need, require};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 
@@ -411,12 +412,7 @@ struct Ssh {
 }
 
 impl Ssh {
-    /// None where there is no server.
-    async fn start(place: &Path) -> Result<Option<Self>> {
-        const PROGRAM: &str = "/usr/sbin/sshd";
-        if !Path::new(PROGRAM).exists() {
-            return Ok(None);
-        }
+    async fn start(place: &Path) -> Result<Self> {
         fs::create_dir_all(place)?;
         let (host, key) = (place.join("host"), place.join("key"));
         for key in [&host, &key] {
@@ -428,7 +424,7 @@ impl Ssh {
         fs::create_dir_all("/run/sshd").unwrap_or_default();
         let ports = integration::PortRange::take()?;
         let port = *ports.ports().start();
-        let mut server = Command::new(PROGRAM);
+        let mut server = Command::new(need::SSHD.path());
         server.args(["-D", "-e", "-f", "/dev/null", "-p", &port.to_string()]);
         server.arg("-h").arg(&host);
         for option in [
@@ -447,22 +443,20 @@ impl Ssh {
                 .ok()
         })
         .await?;
-        Ok(Some(Self {
+        Ok(Self {
             port,
             key,
             _server: server,
-        }))
+        })
     }
 }
 
 #[tokio::test]
 async fn repository_is_read_by_a_deploy_key() -> Result<()> {
+    require(&[need::SSHD]);
     let dev = DevProcess::start().await?;
     let forge = Forge::start(&dev).await?;
-    let Some(ssh) = Ssh::start(&dev.directory().join("ssh")).await? else {
-        dev.passed();
-        return Ok(());
-    };
+    let ssh = Ssh::start(&dev.directory().join("ssh")).await?;
     let user = nix::unistd::User::from_uid(nix::unistd::geteuid())?;
     let user = user.context("the user has a name")?.name;
     let shop = forge.place.join("acme/shop.git");

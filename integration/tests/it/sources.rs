@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use integration::DevProcess;
+use testing::{need, require};
 use tokio::process::Command;
 
 use crate::support::body;
@@ -230,6 +231,7 @@ async fn the_very_package_goes_to_the_next_stage() -> Result<()> {
 
 #[tokio::test]
 async fn repository_of_mercurial_is_deployed_by_its_address() -> Result<()> {
+    require(&[need::MERCURIAL]);
     let dev = DevProcess::start().await?;
     let directory = dev.directory().join("shop");
     fs::create_dir_all(directory.join("site"))?;
@@ -241,12 +243,7 @@ async fn repository_of_mercurial_is_deployed_by_its_address() -> Result<()> {
     ] {
         let mut hg = Command::new("hg");
         hg.arg("--cwd").arg(&directory).args(arguments);
-        let made = hg.env("HGUSER", "Clerk").status().await;
-        if made.is_err() {
-            dev.passed();
-            return Ok(());
-        }
-        anyhow::ensure!(made?.success(), "hg {arguments:?}");
+        assert!(hg.env("HGUSER", "Clerk").status().await?.success());
     }
     let address = format!("hg+file://{}", directory.display());
 
@@ -274,12 +271,7 @@ required = true
 
 #[tokio::test]
 async fn large_files_of_a_pushed_commit_come_along() -> Result<()> {
-    let installed = Command::new("git").args(["lfs", "version"]).output();
-    if !installed.await?.status.success() {
-        assert!(std::env::var_os("CI").is_none(), "git-lfs is not installed");
-        println!("SKIPPED: git-lfs is not installed");
-        return Ok(());
-    }
+    require(&[need::GIT_LFS]);
     let dev = DevProcess::start().await?;
     let directory = repository(&dev).await?;
     let settings = dev.directory().join("gitconfig");

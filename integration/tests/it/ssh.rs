@@ -6,6 +6,7 @@ use std::process::Stdio;
 use anyhow::{Context as _, Result, ensure};
 use common::api::ssh_keys::{SESSION_COMMAND, SESSION_VERB};
 use integration::{DevOptions, DevProcess, PmOutput, PortRange, TestApp, pm_program};
+use testing::{need, require};
 use tokio::process::Command;
 
 use crate::databases::{POSTGRES, application};
@@ -121,6 +122,7 @@ impl Office {
 
 #[tokio::test]
 async fn verbs_work_over_ssh_in_pipes_and_on_a_terminal() -> Result<()> {
+    require(&[need::SSH]);
     let office = Office::open().await?;
     let site = TestApp::site("site", "first")?;
     let git = format!(
@@ -190,6 +192,7 @@ async fn verbs_work_over_ssh_in_pipes_and_on_a_terminal() -> Result<()> {
 
 #[tokio::test]
 async fn a_key_opens_only_what_its_user_may_see() -> Result<()> {
+    require(&[need::SSH]);
     let office = Office::open().await?;
     for name in ["shop", "payroll"] {
         deploy(&office.dev, &application(name, POSTGRES, "true")?).await?;

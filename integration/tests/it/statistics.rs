@@ -65,9 +65,7 @@ async fn stranger(cluster: &NamespaceCluster) -> Result<Client> {
 
 #[tokio::test]
 async fn what_an_application_does_is_told_by_every_pacemaker_also_when_one_is_lost() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&[ALL_ROLES; 3]).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&[ALL_ROLES; 3]).await?;
     let mut application = TestApp::server(APPLICATION, "body")?;
     application.file("unhealthy", "")?;
     application.set("/instances/0/quantity", 2.into())?;

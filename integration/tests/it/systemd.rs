@@ -1,7 +1,6 @@
 //! The service on a Debian with systemd as process 1, in user-mode Linux. `systemd/guest.sh` is what happens there.
 //!
-//! It runs only with `PM_TEST_ROUNDS`, because it downloads a root file system, and needs root, `debootstrap` and
-//! `user-mode-linux`.
+//! It is a soak test, because it downloads a root file system.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::{PmOutput, pm_program};
+use testing::{need, require};
 use tokio::process::Command;
 
 /// The timeout for one command, such as a download or a boot on a busy machine.
@@ -61,10 +61,8 @@ async fn boot(disk: &Path) -> Result<String> {
 }
 
 #[tokio::test]
-async fn shutdown_stops_applications_while_the_network_is_up() -> Result<()> {
-    if std::env::var_os("PM_TEST_ROUNDS").is_none() {
-        return Ok(());
-    }
+async fn soak_shutdown_stops_applications_while_the_network_is_up() -> Result<()> {
+    require(&[need::ROOT, need::DEBOOTSTRAP, need::USER_MODE_LINUX]);
     let place = tempfile::tempdir()?;
     let disk = place.path().join("disk");
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/systemd");

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use integration::{DevProcess, TestApp, pm_program};
+use testing::{need, require};
 
-use crate::databases::servers::has_postgres;
 use crate::sources::{commit, git};
 
 /// Runs `pm new` in the test's directory, and returns the project.
@@ -40,12 +40,8 @@ fn count_files(directory: &Path) -> Result<usize> {
 
 #[tokio::test]
 async fn the_first_deployment_of_each_included_template_works() -> Result<()> {
+    require(&[need::POSTGRES, need::NPM, need::VENV]);
     let dev = DevProcess::start().await?;
-    let has_tools = has_postgres()?
-        && std::process::Command::new("npm")
-            .arg("--version")
-            .output()
-            .is_ok();
     for template in ["static", "django", "express"] {
         let project = new(
             &dev,
@@ -61,10 +57,6 @@ async fn the_first_deployment_of_each_included_template_works() -> Result<()> {
             count_files(&original)?,
             "{template} includes all its files"
         );
-        if template != "static" && !has_tools {
-            eprintln!("SKIPPED: the template `{template}` needs PostgreSQL and npm");
-            continue;
-        }
 
         dev.pm(&["deploy", &project]).await?.success()?;
 

@@ -5,14 +5,13 @@ use common::id::WorkspaceStub;
 use common::protocol::ProtocolVersion;
 use integration::{DevProcess, Released, eventually};
 use serde_json::Value;
+use testing::{need, require};
 
 use crate::support::body;
 
 #[tokio::test]
 async fn data_of_pm_dev_of_the_first_release_opens_whole_and_goes_on() -> Result<()> {
-    let Some(dev) = DevProcess::start_on_data_of(Released::FIRST).await? else {
-        return Ok(());
-    };
+    let dev = DevProcess::start_on_data_of(Released::FIRST).await?;
     has_applications(&dev, 2, &[]).await?;
     goes_back(&dev, 1).await?;
     dev.passed();
@@ -21,36 +20,77 @@ async fn data_of_pm_dev_of_the_first_release_opens_whole_and_goes_on() -> Result
 
 #[tokio::test]
 async fn data_of_pm_dev_of_the_second_release_opens_whole_and_goes_on() -> Result<()> {
-    let Some(dev) = DevProcess::start_on_data_of(Released::SECOND).await? else {
-        return Ok(());
-    };
+    require(&[need::POSTGRES]);
+    let dev = DevProcess::start_on_data_of(Released::SECOND).await?;
     has_applications(&dev, 4, &["notes", "db.notes"]).await?;
-    let said = async |words: &str| -> Result<String> {
-        let words: Vec<&str> = words.split(' ').collect();
-        Ok(dev.pm(&words).await?.success()?.stdout)
-    };
-    let holds = async |words: &str, expected: &[&str]| -> Result<()> {
-        let said = said(words).await?;
-        let missing = expected.iter().find(|word| !said.contains(**word));
-        ensure!(missing.is_none(), "pm {words} lacks {missing:?}: {said}");
-        Ok(())
-    };
-
-    answers(&dev, "notes", "released").await?;
-    let domain = dev.get("guestbook.example.test", "/").await?;
-    assert_eq!(domain.status, 200, "{}", domain.text());
-    holds("env list guestbook", &["API_KEY", "GREETING"]).await?;
-    holds("run guestbook -- printenv API_KEY GREETING", &["\n"]).await?;
-    holds("run chores -- find /data -name note.txt", &["note.txt"]).await?;
-    holds("service show notes db", &["db", "1"]).await?;
-    holds("cron list chores", &["clean", "report"]).await?;
-    holds("user list", &["laura"]).await?;
-    holds("token list", &["ci"]).await?;
-    holds("service restore notes db --yes", &[]).await?;
-    answers(&dev, "notes", "released").await?;
+    has_settings_services_and_users(&dev).await?;
     goes_back(&dev, 3).await?;
     dev.passed();
     Ok(())
+}
+
+#[tokio::test]
+async fn data_of_pm_dev_of_the_third_release_opens_whole_and_continues() -> Result<()> {
+    require(&[need::POSTGRES]);
+    let dev = DevProcess::start_on_data_of(Released::THIRD).await?;
+    has_applications(&dev, 4, &["notes", "db.notes", "wiki"]).await?;
+    has_settings_services_and_users(&dev).await?;
+    let redirect = dev.get("old.example.test", "/").await?;
+    assert!(
+        redirect
+            .header("location")
+            .is_some_and(|to| to.contains("guestbook.example.test")),
+        "{redirect:?}"
+    );
+    let wiki = DevProcess::host("wiki");
+    assert_eq!(dev.get(&wiki, "/").await?.status, 401);
+    let (client, url) = (
+        reqwest::Client::builder().no_proxy().build()?,
+        format!("http://{}/", dev.router()?),
+    );
+    eventually("the visitor's password opens the wiki", || async {
+        let request = client
+            .get(&url)
+            .header("host", &wiki)
+            .basic_auth("reader", Some("password-of-the-wiki"));
+        request.send().await.ok()?.error_for_status().ok()
+    })
+    .await?;
+    prints(&dev, "run wiki -- ls pages", &["first.txt"]).await?;
+    prints(&dev, "--workspace staging run hello -- env", &["STAGE="]).await?;
+    goes_back(&dev, 3).await?;
+    dev.passed();
+    Ok(())
+}
+
+/// Runs a command whose output must contain these texts.
+async fn prints(dev: &DevProcess, line: &str, expected: &[&str]) -> Result<()> {
+    let words: Vec<&str> = line.split(' ').collect();
+    let output = dev.pm(&words).await?.success()?.stdout;
+    let missing = expected.iter().find(|text| !output.contains(**text));
+    ensure!(missing.is_none(), "pm {line} lacks {missing:?}: {output}");
+    Ok(())
+}
+
+/// Checks the data that the second and the third release have in common.
+async fn has_settings_services_and_users(dev: &DevProcess) -> Result<()> {
+    answers(dev, "notes", "released").await?;
+    let domain = dev.get("guestbook.example.test", "/").await?;
+    assert_eq!(domain.status, 200, "{}", domain.text());
+    prints(dev, "env list guestbook", &["API_KEY", "GREETING"]).await?;
+    prints(dev, "run guestbook -- printenv API_KEY GREETING", &["\n"]).await?;
+    prints(
+        dev,
+        "run chores -- find /data -name note.txt",
+        &["note.txt"],
+    )
+    .await?;
+    prints(dev, "service show notes db", &["db", "1"]).await?;
+    prints(dev, "cron list chores", &["clean", "report"]).await?;
+    prints(dev, "user list", &["laura"]).await?;
+    prints(dev, "token list", &["ci"]).await?;
+    prints(dev, "service restore notes db --yes", &[]).await?;
+    answers(dev, "notes", "released").await
 }
 
 /// Everything is there and runs; `others` came after the first release.

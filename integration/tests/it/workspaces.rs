@@ -6,9 +6,9 @@ use std::process::Stdio;
 use anyhow::{Context as _, Result};
 use integration::{DevOptions, DevProcess, TestApp, eventually, pm_program};
 use serde_json::{Value, json};
+use testing::{need, require};
 
 use crate::databases::POSTGRES;
-use crate::databases::servers::has_postgres;
 use crate::databases::writer::query;
 
 async fn pm(dev: &DevProcess, words: &str) -> Result<String> {
@@ -104,9 +104,7 @@ async fn a_free_workspace_gives_its_applications_variables_machines_and_limits()
 #[tokio::test]
 async fn publishing_brings_settings_data_and_domains_and_a_pulled_file_reaches_the_database()
 -> Result<()> {
-    if !has_postgres()? {
-        return Ok(());
-    }
+    require(&[need::POSTGRES]);
     let dev = DevProcess::start().await?;
     let mut shop = TestApp::server("shop", "ready")?;
     shop.set("/services", json!([{"name": "db", "plugin": POSTGRES}]))?

@@ -1,14 +1,12 @@
 //! Applies the log that the first version of `pm` wrote, and compares the resulting snapshot with the one that it
 //! wrote.
 
-use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 
 use futures_util::stream;
 use openraft::RaftLogReader as _;
 use openraft::storage::RaftStateMachine as _;
-use tempfile::TempDir;
+use testing::Released;
 
 use super::log_store::LogStore;
 use super::snapshot_files::{HEADER_BYTES, Image, SnapshotFiles};
@@ -16,15 +14,10 @@ use super::state_machine::StateMachine;
 use crate::metrics::Metrics;
 use crate::replica::Replica;
 
-/// The data of a `pm dev` that was killed while it ran. It is outside the repository, because it is large.
-const DATA: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/../../shared/released/format-1/dev.tar.xz"
-);
-
 #[tokio::test]
 async fn log_of_the_first_release_gives_the_very_snapshot_that_it_wrote() {
-    let Some(data) = unpack() else { return };
+    let data = tempfile::tempdir().unwrap();
+    Released::FIRST.data("dev", data.path()).unwrap();
     let pacemaker = data.path().join("data/pacemaker");
     let written = SnapshotFiles::open(pacemaker.join("snapshots")).unwrap();
     let (bytes, image) = written.newest().unwrap().unwrap();
@@ -49,18 +42,4 @@ async fn log_of_the_first_release_gives_the_very_snapshot_that_it_wrote() {
     };
     let content = |bytes: &[u8]| zstd::decode_all(&bytes[HEADER_BYTES..]).unwrap();
     assert!(content(&bytes) == content(&again.encode().unwrap()));
-}
-
-fn unpack() -> Option<TempDir> {
-    if !Path::new(DATA).exists() {
-        eprintln!("SKIPPED: {DATA} is missing, so nothing shows that old logs can be read");
-        return None;
-    }
-    let directory = tempfile::tempdir().unwrap();
-    let unpacking = Command::new("tar")
-        .args(["-xJf", DATA, "-C"])
-        .arg(directory.path())
-        .status();
-    assert!(unpacking.unwrap().success());
-    Some(directory)
 }

@@ -5,11 +5,11 @@ use std::fs;
 use common::api::CreateWorkspace;
 use common::id::WorkspaceStub;
 use pacemaker::OpenError;
+use testing::{SmallDisk, need, require};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::harness::{Pacemaker, config, eventually, fresh};
-use crate::small_disk::SmallDisk;
 
 /// Writers at once.
 const WRITERS: usize = 200;
@@ -123,11 +123,9 @@ async fn second_pacemaker_on_a_data_directory_is_refused() {
 
 #[tokio::test]
 async fn disk_that_is_full_under_the_log_is_read_only_until_there_is_room() {
+    require(&[need::ROOT]);
     let directory = tempfile::tempdir().unwrap();
-    let Some(_disk) = SmallDisk::mount(directory.path(), SMALL_DISK_BYTES) else {
-        eprintln!("SKIPPED: a small tmpfs cannot be mounted here, so a full disk is not tested");
-        return;
-    };
+    let _disk = SmallDisk::mount(directory.path(), SMALL_DISK_BYTES);
     let pacemaker = Pacemaker::start(directory.path()).await;
     let client = pacemaker.administrator();
     let create = async |stub: &str| client.create_workspace(&workspace(stub), stub).await;

@@ -33,6 +33,4 @@ mod secure;
 #[cfg(test)]
 mod security;
 #[cfg(test)]
-mod small_disk;
-#[cfg(test)]
 mod upload;

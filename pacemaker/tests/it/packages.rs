@@ -10,11 +10,11 @@ use common::rights::UserRole;
 use futures_util::TryStreamExt as _;
 use pacemaker_client::{Client, Error, Stored};
 use reqwest::Method;
+use testing::{SmallDisk, need, require};
 use tokio::task::JoinSet;
 
 use crate::deploy::MANIFEST;
 use crate::harness::{Pacemaker, config, eventually, fresh, problem};
-use crate::small_disk::SmallDisk;
 
 /// Pushes of the same package at once.
 const PUSHERS: usize = 20;
@@ -183,13 +183,11 @@ async fn many_pushes_of_one_package_all_succeed() {
 
 #[tokio::test]
 async fn full_disk_refuses_a_package_whole_and_clearly() {
+    require(&[need::ROOT]);
     let directory = tempfile::tempdir().unwrap();
     let packages = directory.path().join("packages");
     std::fs::create_dir(&packages).unwrap();
-    let Some(_disk) = SmallDisk::mount(&packages, SMALL_DISK_BYTES) else {
-        eprintln!("SKIPPED: a small tmpfs cannot be mounted here, so a full disk is not tested");
-        return;
-    };
+    let _disk = SmallDisk::mount(&packages, SMALL_DISK_BYTES);
     let pacemaker = Pacemaker::start_with(config(directory.path())).await;
     let client = pacemaker.node();
     let content = noise(PAGE_BYTES * 100);

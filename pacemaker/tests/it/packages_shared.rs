@@ -8,12 +8,12 @@ use common::assignment::PackageReference;
 use common::digest::Digest;
 use futures_util::TryStreamExt as _;
 use pacemaker_client::{Client, Stored};
+use testing::{SmallDisk, need, require};
 use tokio::time::Instant;
 
 use crate::group::Group;
 use crate::harness::{eventually, problem};
 use crate::packages::{download, noise, package, put};
-use crate::small_disk::SmallDisk;
 
 /// Enough for several pieces, little enough for a quick test.
 const SIZE: usize = 3_000_000;
@@ -171,6 +171,7 @@ async fn new_pacemakers_get_every_package() {
 
 #[tokio::test]
 async fn learner_that_lacks_packages_has_no_vote() {
+    require(&[need::ROOT]);
     let mut group = Group::found().await;
     let (file, package) = package(&noise(SIZE));
     node(&group)
@@ -178,10 +179,7 @@ async fn learner_that_lacks_packages_has_no_vote() {
         .await
         .unwrap();
     std::fs::create_dir_all(store(&group, 2)).unwrap();
-    let Some(disk) = SmallDisk::mount(&store(&group, 2), SIZE / 2) else {
-        eprintln!("SKIPPED: a small tmpfs cannot be mounted here, so no learner lacks anything");
-        return;
-    };
+    let disk = SmallDisk::mount(&store(&group, 2), SIZE / 2);
 
     group.join(2).await;
     group.join(3).await;

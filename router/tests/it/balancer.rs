@@ -4,12 +4,13 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use testing::need;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
 
 use crate::harness::backend::Application;
-use crate::harness::program::{Port, Program, find, place};
+use crate::harness::program::{Port, Program, place};
 use crate::harness::tls::{TlsClient, certificate};
 use crate::harness::wire::{Wire, WireResponse};
 use crate::harness::{World, eventually, listen_for_https, route};
@@ -25,9 +26,7 @@ const CLIENTS: usize = 4;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_request_fails_when_one_of_two_routers_behind_haproxy_ends() {
-    let Some(haproxy) = find("haproxy", "haproxy") else {
-        return;
-    };
+    let haproxy = need::HAPROXY.path();
     let application = Application::start("one").await;
     let [first, second] = [router(&application).await, router(&application).await];
     let https = Port::reserve();

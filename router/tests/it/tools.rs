@@ -1,18 +1,16 @@
 //! Clients that others wrote: one in a hurry, and one that takes its time.
 
+use testing::need;
 use tokio::process::Command;
 use tokio::task::JoinSet;
 
 use crate::harness::backend::Application;
-use crate::harness::program::find;
 use crate::harness::tls::certificate;
 use crate::harness::{PATIENCE, World, route};
 
 #[tokio::test]
 async fn h2load_counts_no_failed_request() {
-    let Some(h2load) = find("h2load", "nghttp2-client") else {
-        return;
-    };
+    let h2load = need::H2LOAD.path();
     let (world, _application) = world().await;
 
     let mut command = Command::new(h2load);
@@ -30,9 +28,7 @@ async fn h2load_counts_no_failed_request() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn others_are_served_while_slowhttptest_sends_and_reads_slowly() {
-    let Some(slowhttptest) = find("slowhttptest", "slowhttptest") else {
-        return;
-    };
+    let slowhttptest = need::SLOWHTTPTEST.path();
     // The tool's requests keep their application busy, so others have one of their own.
     let slow = Application::start("slow").await;
     let (world, application) = world().await;

@@ -9,6 +9,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use rusqlite::Connection;
+use testing::{need, require};
 
 use super::archive::{self, Part};
 use super::kept::KeptFiles;
@@ -117,6 +118,7 @@ fn restore_that_was_killed_after_any_step_can_be_completed_or_undone() {
 
 #[test]
 fn restore_replaces_read_only_folders_and_changes_nothing_if_a_step_fails() {
+    require(&[need::ROOT]);
     const NOBODY: u32 = 65_534;
     let place = tempfile::tempdir().unwrap();
     fs::set_permissions(place.path(), Permissions::from_mode(0o777)).unwrap();
@@ -140,11 +142,6 @@ fn restore_replaces_read_only_folders_and_changes_nothing_if_a_step_fails() {
         (live, files)
     });
     let (live, files) = working.join().unwrap();
-    let is_root = nix::unistd::geteuid().is_root();
-    if !is_root {
-        println!("SKIPPED: only root can make a folder that nobody else can rename");
-        return;
-    }
 
     write(&live, &["of-root/file"]);
     let failing = std::thread::spawn(move || {

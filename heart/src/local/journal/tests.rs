@@ -1,9 +1,8 @@
 //! Tests of the journal, including on a full disk.
 
+use testing::{SmallDisk, need, require};
+
 use super::*;
-
-use std::process::{Command, Stdio};
-
 use crate::samples;
 
 #[test]
@@ -81,11 +80,10 @@ fn an_entry_that_makes_no_sense_is_dropped_and_the_others_stay() {
 
 #[tokio::test]
 async fn a_change_is_written_once_a_full_disk_has_room_again() {
-    let Some(disk) = SmallDisk::mount() else {
-        return;
-    };
-    let (mut journal, _) = Journal::open(&disk.0.path().join("journal.redb")).unwrap();
-    let filler = disk.0.path().join("filler");
+    require(&[need::ROOT]);
+    let disk = SmallDisk::new(16 << 20);
+    let (mut journal, _) = Journal::open(&disk.path().join("journal.redb")).unwrap();
+    let filler = disk.path().join("filler");
     let mut entry = Entry::new(&samples::instance(1), "boot");
     fill(&filler);
     // Much more than fits on the disk.
@@ -99,7 +97,7 @@ async fn a_change_is_written_once_a_full_disk_has_room_again() {
     let in_time = tokio::time::timeout(RETRY_AFTER * 10, written).await;
     in_time.expect("there is room again").unwrap();
     drop(journal);
-    let (_journal, entries) = Journal::open(&disk.0.path().join("journal.redb")).unwrap();
+    let (_journal, entries) = Journal::open(&disk.path().join("journal.redb")).unwrap();
     assert_eq!(entries, BTreeMap::from([(InstanceId(1), entry)]));
 }
 
@@ -108,30 +106,4 @@ fn fill(path: &Path) {
     let mut file = std::fs::File::create(path).unwrap();
     let full = std::io::copy(&mut std::io::repeat(1), &mut file).unwrap_err();
     assert_eq!(full.kind(), std::io::ErrorKind::StorageFull);
-}
-
-/// A file system of a few megabytes.
-struct SmallDisk(tempfile::TempDir);
-
-impl SmallDisk {
-    fn mount() -> Option<Self> {
-        let place = tempfile::tempdir().unwrap();
-        let mounted = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", "size=16m", "tmpfs"])
-            .arg(place.path())
-            .stderr(Stdio::null())
-            .status();
-        if mounted.is_ok_and(|status| status.success()) {
-            return Some(Self(place));
-        }
-        eprintln!("SKIPPED: this user cannot mount a small disk");
-        None
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        let status = Command::new("umount").arg("-l").arg(self.0.path()).status();
-        assert!(status.unwrap().success());
-    }
 }

@@ -5,11 +5,11 @@ use std::io::{self, Read as _, Write as _};
 
 use package::{Contents, Limits, UnpackError, unpack};
 use tar::EntryType;
+use testing::{SmallDisk, need, require};
 
 use super::guarded::{Guarded, refuse};
 use super::pieces::{Piece, archive, directory, hard_link, header, long_name};
 use super::{pack, sample};
-use crate::shim::SmallDisk;
 
 #[test]
 fn a_cut_is_noticed_and_a_flipped_bit_does_no_harm() {
@@ -105,9 +105,8 @@ fn bombs_are_stopped_early() {
 
 #[test]
 fn a_disk_that_fills_up_anywhere_leaves_nothing() {
-    let Some(disk) = SmallDisk::mount("2m") else {
-        return;
-    };
+    require(&[need::ROOT]);
+    let disk = SmallDisk::new(2 << 20);
     let place = tempfile::tempdir().unwrap();
     let directory = sample(&place.path().join("first"));
     let package = place.path().join("package");

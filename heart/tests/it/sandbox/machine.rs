@@ -6,23 +6,22 @@ use std::process::Command;
 
 use common::id::InstanceId;
 use common::instance::{FailureCode, InstanceGoal, InstanceState};
+use testing::need;
 
-use super::{inputs, isolation, says};
+use super::{inputs, isolation, node_with, says};
 use crate::node::{Node, eventually};
 
 const IDLE: &str = "exec sleep 1000";
 
-/// A node with an idle instance 1, and the version of its control groups. None, and said, if it has none.
-async fn node_with_groups() -> Option<(Node, u32)> {
-    let node = Node::started().await;
-    let Some(version) = isolation(&node).await?.control_groups else {
-        eprintln!("SKIPPED: no control groups");
-        return None;
-    };
+/// A node with an idle instance 1, and the version of its control groups.
+async fn node_with_groups() -> (Node, u32) {
+    let (node, found) =
+        node_with(need::CONTROL_GROUPS, |found| found.control_groups.is_some()).await;
+    let version = found.control_groups.unwrap();
     node.pacemaker
         .assign_instances(vec![inputs(&node, 6, 1, IDLE)]);
     node.reaches(1, InstanceState::Running).await;
-    Some((node, version))
+    (node, version)
 }
 
 /// The control group of instance 1 for a controller.
@@ -36,9 +35,7 @@ fn group(node: &Node, controller: &str) -> PathBuf {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn instances_weigh_four_times_as_much_as_builds() {
-    let Some((node, version)) = node_with_groups().await else {
-        return;
-    };
+    let (node, version) = node_with_groups().await;
 
     let group = group(&node, "cpu");
     let top = group.ancestors().nth(3).unwrap();
@@ -95,9 +92,7 @@ impl Drop for SmallMachine {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn limit_is_not_blamed_when_the_machine_runs_out_of_memory() {
-    let Some((node, version)) = node_with_groups().await else {
-        return;
-    };
+    let (node, version) = node_with_groups().await;
     let _small = SmallMachine::make(&group(&node, "memory"), version);
 
     let mut greedy = inputs(&node, 7, 2, "x=xxxxxxxx; while :; do x=$x$x; done");
@@ -115,16 +110,14 @@ async fn limit_is_not_blamed_when_the_machine_runs_out_of_memory() {
 /// `version_2` also runs this on a kernel without the memory controller.
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_controller_leaves_the_other_limits_in_force() {
-    let Some((node, _)) = node_with_groups().await else {
-        return;
-    };
+    let (node, _) = node_with_groups().await;
     let mut forks = inputs(&node, 7, 2, "f() { f | f; }; f");
     forks.limits.pids = Some(20);
 
     node.pacemaker.assign_instances(vec![forks]);
 
     says(&node, 2, "more than its 20 processes").await;
-    let lacks = isolation(&node).await.unwrap().lacks.join("; ");
+    let lacks = isolation(&node).await.lacks.join("; ");
     let options = fs::read_to_string("/proc/cmdline").unwrap();
     assert_eq!(
         lacks.contains("`limits.memory` is not enforced"),
@@ -152,12 +145,7 @@ fn projects(node: &Node, id: u64) -> [u32; 3] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn quota_projects_are_counted_and_those_of_earlier_versions_stay() {
-    let node = Node::started().await;
-    if !isolation(&node).await.is_some_and(|found| found.has_quotas) {
-        // The same test runs where there are some: see `version_2`.
-        eprintln!("SKIPPED: the disk has no quotas");
-        return;
-    }
+    let (node, _) = node_with(need::QUOTAS, |found| found.has_quotas).await;
     let mut old = inputs(&node, 6, 1, IDLE);
     node.pacemaker.assign_instances(vec![old.clone()]);
     node.reaches(1, InstanceState::Running).await;

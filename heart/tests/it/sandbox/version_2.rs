@@ -5,6 +5,8 @@ use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Stdio};
 
+use testing::{need, require};
+
 /// As Debian's package `user-mode-linux` names it.
 const KERNEL: &str = "linux.uml";
 
@@ -55,18 +57,13 @@ fn version_2_works_on_xfs_and_without_the_memory_controller() {
 
 /// Boots a kernel with these options and a disk that the command `mkfs` formats, and runs the matching tests there.
 fn passes_in_guest(mkfs: &[&str], options: &[&str], filters: &str) {
-    let is_there = Command::new(KERNEL)
-        .arg("--version")
-        .stdout(Stdio::null())
-        .status()
-        .is_ok();
-    if !is_there || !rustix::process::geteuid().is_root() {
-        let lack = "the tests on cgroups of version 2 need root and user-mode-linux";
-        // Continuous integration installs it, so that nothing is left out unseen.
-        assert!(std::env::var_os("CI").is_none(), "{lack}");
-        eprintln!("SKIPPED: {lack}");
-        return;
-    }
+    require(&[
+        need::ROOT,
+        need::USER_MODE_LINUX,
+        need::IPROUTE,
+        need::EXT4,
+        need::XFS,
+    ]);
     let place = tempfile::tempdir().unwrap();
     let init = place.path().join("init");
     let tests = std::env::current_exe().unwrap();
@@ -106,9 +103,8 @@ fn passes_in_guest(mkfs: &[&str], options: &[&str], filters: &str) {
 
     let said = String::from_utf8_lossy(&output.stdout);
     if said.contains(UNKNOWN_REGISTERS) {
-        eprintln!("SKIPPED: the processor has registers that this kernel does not know");
-        return;
+        drop(place);
+        need::KNOWN_PROCESSOR.skip();
     }
     assert!(said.contains("test result: ok."), "{said}");
-    assert!(!said.contains("SKIPPED"), "{said}");
 }

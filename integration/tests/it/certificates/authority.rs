@@ -38,17 +38,6 @@ pub(super) struct Authority {
 }
 
 impl Authority {
-    /// False, said loudly, where it is not installed.
-    pub(super) fn is_possible() -> Result<bool> {
-        let is_there =
-            Path::new("/usr/bin/pebble").exists() && rustix::process::geteuid().is_root();
-        if !is_there {
-            ensure!(std::env::var_os("CI").is_none(), "pebble is missing");
-            println!("SKIPPED: this needs root, and pebble; .ci/run installs it");
-        }
-        Ok(is_there)
-    }
-
     /// One that looks for hostnames at the cluster's router.
     pub(super) async fn start(cluster: &DevProcess, life_seconds: u64) -> Result<Self> {
         Self::start_with(cluster, life_seconds, None).await

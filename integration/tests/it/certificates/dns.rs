@@ -3,8 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use integration::{DevOptions, DevProcess, PmOutput, PortRange, eventually};
+use testing::{need, require};
 use tokio::net::TcpStream;
 
 use super::authority::{Authority, run};
@@ -30,9 +31,7 @@ async fn listens(port: u16) -> Result<()> {
 
 #[tokio::test]
 async fn a_wildcard_gets_its_certificate_through_signed_updates() -> Result<()> {
-    if !Authority::is_possible()? {
-        return Ok(());
-    }
+    require(&[need::ROOT, need::PEBBLE, need::KNOT, need::KDIG]);
     let options = DevOptions {
         deploy: Some(Path::new(env!("CARGO_MANIFEST_DIR")).join("../manifests/hello")),
         ..DevOptions::default()
@@ -85,14 +84,7 @@ async fn a_wildcard_gets_its_certificate_through_signed_updates() -> Result<()> 
 
 #[tokio::test]
 async fn records_come_and_go_at_providers_and_those_of_others_stay() -> Result<()> {
-    let moto = std::env::home_dir()
-        .context("a home directory")?
-        .join(".cache/paasmaker/moto/bin/python");
-    if !moto.exists() {
-        ensure!(std::env::var_os("CI").is_none(), "moto is missing");
-        println!("SKIPPED: moto is not installed; .ci/run shows how");
-        return Ok(());
-    }
+    let moto = need::MOTO.path().join("python");
     let (dev, ports) = (DevProcess::start().await?, PortRange::take()?);
     let port = *ports.ports().start();
     let script = concat!(

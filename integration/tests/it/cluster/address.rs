@@ -13,16 +13,14 @@ const MOVED_BY: u8 = 100;
 const REQUESTS: u64 = 50;
 
 /// Three machines, of which only the first was told where it is reached.
-async fn three_that_find_out() -> Result<Option<NamespaceCluster>> {
-    let Some(mut cluster) = NamespaceCluster::start_with_room(&[ALL_ROLES], 2).await? else {
-        return Ok(None);
-    };
+async fn three_that_find_out() -> Result<NamespaceCluster> {
+    let mut cluster = NamespaceCluster::start_with_room(&[ALL_ROLES], 2).await?;
     for machine in [2, 3] {
         let token = cluster.make_token(ALL_ROLES).await?;
         cluster.join_unaddressed(machine, ALL_ROLES, &token)?;
     }
     cluster.all_take_part().await?;
-    Ok(Some(cluster))
+    Ok(cluster)
 }
 
 /// Waits until `pm cluster status` says that instances of a node cannot be reached, or did, in these words.
@@ -36,9 +34,7 @@ async fn is_said_of(cluster: &NamespaceCluster, machine: u8) -> Result<String> {
 
 #[tokio::test]
 async fn a_machine_with_another_address_is_found_without_a_restart() -> Result<()> {
-    let Some(mut cluster) = three_that_find_out().await? else {
-        return Ok(());
-    };
+    let mut cluster = three_that_find_out().await?;
     cluster.deploy(&servers(3)?).await?;
     let before = places(&cluster).await?;
     // Whoever leads in the end was not told its address.
@@ -97,9 +93,7 @@ async fn a_machine_with_another_address_is_found_without_a_restart() -> Result<(
 
 #[tokio::test]
 async fn a_wrong_address_that_was_given_is_said_and_counts_once_it_is_corrected() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&THREE).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(3)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
     let leader = cluster.leader().await?;
@@ -127,9 +121,7 @@ async fn a_wrong_address_that_was_given_is_said_and_counts_once_it_is_corrected(
 
 #[tokio::test]
 async fn instances_behind_a_closed_port_range_are_replaced() -> Result<()> {
-    let Some(cluster) = NamespaceCluster::start(&THREE).await? else {
-        return Ok(());
-    };
+    let cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(1)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
     let place = cluster.instances("web").await?[0].node;

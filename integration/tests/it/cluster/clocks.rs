@@ -14,9 +14,7 @@ const HOUR: i64 = 3_600;
 
 #[tokio::test]
 async fn e5_commits_go_on_when_a_pacemakers_clock_is_set() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start_with_clocks(&PACEMAKERS).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start_with_clocks(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let history = History::start(&clients, &HistoryOptions::steady("kept"));
     history.wait_for(10).await?;
@@ -43,9 +41,7 @@ async fn e5_commits_go_on_when_a_pacemakers_clock_is_set() -> Result<()> {
 
 #[tokio::test]
 async fn e5_machines_join_at_once_after_the_leaders_clock_was_ahead() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start_with_clocks_and_room(&THREE, 1).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start_with_clocks_and_room(&THREE, 1).await?;
     cluster.deploy(&servers(3)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
     let loads = [1, 2, 3].map(|machine| cluster.load(machine, "web", 2));
@@ -81,9 +77,7 @@ async fn e5_machines_join_at_once_after_the_leaders_clock_was_ahead() -> Result<
 
 #[tokio::test]
 async fn e5_a_machine_whose_clock_is_set_runs_nothing_twice_and_loses_no_request() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start_with_clocks(&THREE).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start_with_clocks(&THREE).await?;
     let (mut single, taken) = exclusive(&cluster)?;
     single.set("/application/name", "single".into())?;
     cluster.deploy(&single).await?;

@@ -135,9 +135,7 @@ async fn by_https(cluster: &NamespaceCluster) -> Result<(Client, String)> {
 #[tokio::test]
 async fn a_thousand_open_pages_miss_no_line_when_pacemakers_die() -> Result<()> {
     let roles = ["pacemaker", "pacemaker", "pacemaker", "heart,router"];
-    let Some(mut cluster) = NamespaceCluster::start(&roles).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&roles).await?;
     allow_files()?;
     let worker = concat!(env!("CARGO_MANIFEST_DIR"), "/../manifests/worker");
     let often = ["env", "set", "worker", "INTERVAL_SECONDS=1"];

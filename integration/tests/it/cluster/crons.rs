@@ -63,9 +63,7 @@ fn chores(slot: Slot) -> Result<Receiver> {
 #[tokio::test]
 async fn c1_c2_whatever_happens_to_leaders_around_a_minute_each_cron_is_called_once() -> Result<()>
 {
-    let Some(mut cluster) = NamespaceCluster::start(&MACHINES).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&MACHINES).await?;
     let slot = Slot::after(PREPARATION)?;
     let receiver = chores(slot)?;
     cluster.deploy(receiver.application()).await?;

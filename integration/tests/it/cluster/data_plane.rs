@@ -7,9 +7,7 @@ use super::{PARTED, places, servers};
 
 #[tokio::test]
 async fn d1_without_pacemakers_no_request_fails_while_hearts_and_routers_restart() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&PARTED).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&PARTED).await?;
     cluster.deploy(&servers(4)?).await?;
     cluster.answers_through(&[4, 5], "web").await?;
     let before = places(&cluster).await?;

@@ -2,11 +2,12 @@
 
 use anyhow::{Context as _, Result};
 use integration::{NamespaceCluster, eventually, lasts};
+use testing::{need, require};
 
 use super::THREE;
 use crate::databases::recovery::{SCHEDULE, Snapshot};
 use crate::databases::writer::{Writer, query};
-use crate::databases::{COUNT_IN_POSTGRES, POSTGRES, application, servers};
+use crate::databases::{COUNT_IN_POSTGRES, POSTGRES, application};
 
 /// Room for a PostgreSQL, which begins with forty, and its log.
 const MEBIBYTES: u64 = 640;
@@ -53,13 +54,8 @@ async fn give_up(cluster: &NamespaceCluster, node: &str) -> Result<()> {
 #[tokio::test]
 async fn database_keeps_what_it_acknowledged_when_power_is_cut_and_a_backup_what_a_lost_machine_had()
 -> Result<()> {
-    if !servers::has_postgres()? {
-        return Ok(());
-    }
-    let cluster = NamespaceCluster::start_lifelike(&THREE, 3, MEBIBYTES).await?;
-    let Some(mut cluster) = cluster else {
-        return Ok(());
-    };
+    require(&[need::POSTGRES]);
+    let mut cluster = NamespaceCluster::start_lifelike(&THREE, 3, MEBIBYTES).await?;
     cluster
         .deploy(&application("shop", POSTGRES, COUNT_IN_POSTGRES)?)
         .await?;
@@ -122,14 +118,9 @@ async fn database_keeps_what_it_acknowledged_when_power_is_cut_and_a_backup_what
 }
 
 #[tokio::test]
-async fn database_of_a_lost_machine_is_recovered_to_an_archived_time() -> Result<()> {
-    if std::env::var("PM_TEST_ROUNDS").is_err() || !servers::has_postgres()? {
-        return Ok(());
-    }
-    let cluster = NamespaceCluster::start_lifelike(&THREE, 3, MEBIBYTES).await?;
-    let Some(mut cluster) = cluster else {
-        return Ok(());
-    };
+async fn soak_database_of_a_lost_machine_is_recovered_to_an_archived_time() -> Result<()> {
+    require(&[need::POSTGRES]);
+    let mut cluster = NamespaceCluster::start_lifelike(&THREE, 3, MEBIBYTES).await?;
     cluster
         .deploy(&application("shop", POSTGRES, "true")?)
         .await?;

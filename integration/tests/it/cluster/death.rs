@@ -12,9 +12,7 @@ const SHORT: Duration = Duration::from_millis(1_500);
 
 #[tokio::test]
 async fn h7_a_machine_whose_cable_is_cut_is_replaced_and_routed() -> Result<()> {
-    let Some(cluster) = NamespaceCluster::start(&THREE).await? else {
-        return Ok(());
-    };
+    let cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(3)?).await?;
     // A follower, and then whoever leads.
     for round in 0..2 {
@@ -59,9 +57,7 @@ async fn h7_a_machine_whose_cable_is_cut_is_replaced_and_routed() -> Result<()> 
 
 #[tokio::test]
 async fn h7_a_short_cut_moves_nothing() -> Result<()> {
-    let Some(cluster) = NamespaceCluster::start(&THREE).await? else {
-        return Ok(());
-    };
+    let cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(3)?).await?;
     let before = places(&cluster).await?;
     let leader = cluster.leader().await?;
@@ -81,9 +77,7 @@ async fn h7_a_short_cut_moves_nothing() -> Result<()> {
 
 #[tokio::test]
 async fn h7_a_paused_machine_comes_back_to_exactly_the_wanted_number() -> Result<()> {
-    let Some(cluster) = NamespaceCluster::start(&THREE).await? else {
-        return Ok(());
-    };
+    let cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(3)?).await?;
     let leader = cluster.leader().await?;
     let paused = cluster.pacemakers_but(&[leader])[0];

@@ -12,9 +12,7 @@ const TWO_DAYS: i64 = 2 * 24 * 3_600;
 #[tokio::test]
 async fn a_slow_application_is_called_slow_and_stays_where_it_is() -> Result<()> {
     let roles = ["pacemaker", "heart,router", "heart,router"];
-    let Some(cluster) = NamespaceCluster::start(&roles).await? else {
-        return Ok(());
-    };
+    let cluster = NamespaceCluster::start(&roles).await?;
     let application = TestApp::slow_server("web")?;
     let deployed = cluster
         .pm(&["deploy", application.argument()?])
@@ -70,9 +68,7 @@ async fn a_slow_application_is_called_slow_and_stays_where_it_is() -> Result<()>
 
 #[tokio::test]
 async fn a_bad_cable_a_wrong_clock_and_slow_disks_are_named_with_their_remedies() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start_with_clocks(&THREE).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start_with_clocks(&THREE).await?;
     cluster.deploy(&servers(3)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
     let leader = cluster.leader().await?;

@@ -29,9 +29,7 @@ const SLOW: Duration = Duration::from_secs(5);
 
 #[tokio::test]
 async fn r3_power_loss_on_one_two_or_all_machines_loses_nothing_acknowledged() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start_on_disks(&PACEMAKERS, MEBIBYTES).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start_on_disks(&PACEMAKERS, MEBIBYTES).await?;
     let clients = clients(&cluster)?;
     let mut records = Vec::new();
     for count in [1, 2, 3] {
@@ -83,9 +81,7 @@ async fn r3_power_loss_on_one_two_or_all_machines_loses_nothing_acknowledged() -
 
 #[tokio::test]
 async fn e1_a_pacemaker_whose_disk_fails_ends_and_nothing_acknowledged_is_lost() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start_on_disks(&PACEMAKERS, MEBIBYTES).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start_on_disks(&PACEMAKERS, MEBIBYTES).await?;
     let clients = clients(&cluster)?;
     let history = History::start(&clients, &HistoryOptions::steady("kept"));
     history.wait_for(10).await?;
@@ -118,9 +114,7 @@ async fn e1_a_pacemaker_whose_disk_fails_ends_and_nothing_acknowledged_is_lost()
 
 #[tokio::test]
 async fn e2_a_pacemaker_whose_log_is_damaged_stays_out_and_the_others_go_on() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&PACEMAKERS).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let leader = cluster.leader().await?;
     let damaged = cluster.pacemakers_but(&[leader])[0];
     let others = cluster.pacemakers_but(&[damaged]);
@@ -160,9 +154,7 @@ async fn e2_a_pacemaker_whose_log_is_damaged_stays_out_and_the_others_go_on() ->
 
 #[tokio::test]
 async fn e3_a_follower_whose_disk_stalls_slows_nobody() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start_on_disks(&PACEMAKERS, MEBIBYTES).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start_on_disks(&PACEMAKERS, MEBIBYTES).await?;
     let all = clients(&cluster)?;
     let leader = cluster.leader().await?;
     let term = cluster.term(leader).await?;
@@ -204,9 +196,7 @@ async fn e3_a_follower_whose_disk_stalls_slows_nobody() -> Result<()> {
 
 #[tokio::test]
 async fn e3_a_leader_whose_disk_is_slow_costs_at_most_one_election() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start_on_disks(&PACEMAKERS, MEBIBYTES).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start_on_disks(&PACEMAKERS, MEBIBYTES).await?;
     let all = clients(&cluster)?;
     let leader = cluster.leader().await?;
     let term = cluster.term(leader).await?;
@@ -264,9 +254,7 @@ async fn takes_changes(cluster: &NamespaceCluster) -> Result<()> {
 #[tokio::test]
 async fn e4_full_disks_end_nothing_and_the_cluster_goes_on() -> Result<()> {
     let disks = NamespaceCluster::start_lifelike(&THREE, 0, MACHINE_MEBIBYTES);
-    let Some(mut cluster) = disks.await? else {
-        return Ok(());
-    };
+    let mut cluster = disks.await?;
     let all = clients(&cluster)?;
     let mut application = TestApp::site("web", "one")?;
     application.set("/instances/0/quantity", 3.into())?;
@@ -338,9 +326,7 @@ async fn e4_full_disks_end_nothing_and_the_cluster_goes_on() -> Result<()> {
 #[tokio::test]
 async fn e4_a_machine_starts_and_serves_with_a_full_disk() -> Result<()> {
     let disks = NamespaceCluster::start_lifelike(&THREE, 0, MACHINE_MEBIBYTES);
-    let Some(mut cluster) = disks.await? else {
-        return Ok(());
-    };
+    let mut cluster = disks.await?;
     let mut application = TestApp::site("web", "one")?;
     application.set("/instances/0/quantity", 3.into())?;
     cluster.deploy(&application).await?;
@@ -362,9 +348,7 @@ async fn e4_a_machine_starts_and_serves_with_a_full_disk() -> Result<()> {
 
 #[tokio::test]
 async fn e2_machine_serves_while_its_pacemaker_cannot_run() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&THREE).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&THREE).await?;
     let mut application = TestApp::site("web", "one")?;
     application.set("/instances/0/quantity", 3.into())?;
     cluster.deploy(&application).await?;

@@ -7,9 +7,7 @@ use super::{THREE, servers};
 
 #[tokio::test]
 async fn a_drained_machine_is_emptied_and_no_request_fails() -> Result<()> {
-    let Some(cluster) = NamespaceCluster::start(&THREE).await? else {
-        return Ok(());
-    };
+    let cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(4)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
     let instance = cluster.instances("web").await?;

@@ -30,9 +30,7 @@ async fn place(cluster: &NamespaceCluster) -> Result<u8> {
 
 #[tokio::test]
 async fn h8_an_exclusive_instance_that_is_cut_off_ends_before_its_successor_starts() -> Result<()> {
-    let Some(cluster) = NamespaceCluster::start(&THREE).await? else {
-        return Ok(());
-    };
+    let cluster = NamespaceCluster::start(&THREE).await?;
     let (application, taken) = exclusive(&cluster)?;
     cluster.deploy(&application).await?;
     let cut = place(&cluster).await?;
@@ -54,9 +52,7 @@ async fn h8_an_exclusive_instance_that_is_cut_off_ends_before_its_successor_star
 #[tokio::test]
 async fn h8_an_exclusive_instance_of_a_paused_heart_ends_before_its_successor_starts() -> Result<()>
 {
-    let Some(mut cluster) = NamespaceCluster::start(&THREE).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&THREE).await?;
     let (application, taken) = exclusive(&cluster)?;
     cluster.deploy(&application).await?;
     let paused = place(&cluster).await?;

@@ -32,9 +32,7 @@ async fn another_leads(cluster: &NamespaceCluster, old: u8) -> Result<u8> {
 
 #[tokio::test]
 async fn a_leader_behind_a_firewall_hands_over_and_nothing_moves() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&THREE).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(3)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
     let (old, before) = (cluster.leader().await?, places(&cluster).await?);
@@ -84,9 +82,7 @@ async fn a_leader_behind_a_firewall_hands_over_and_nothing_moves() -> Result<()>
 
 #[tokio::test]
 async fn a_leader_whose_advertised_address_is_gone_does_not_stay_leader() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&THREE).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(3)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
     let old = cluster.leader().await?;

@@ -38,9 +38,7 @@ async fn answers_by_https(cluster: &NamespaceCluster, machine: u8, root: &str) -
 async fn https_is_served_by_a_new_router_and_after_a_power_cut_without_any_pacemaker() -> Result<()>
 {
     let roles = ["pacemaker", "heart,router"];
-    let Some(mut cluster) = NamespaceCluster::start_with_room(&roles, 1).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start_with_room(&roles, 1).await?;
     cluster.deploy(&servers(1)?).await?;
     cluster.answers_through(&[2], "web").await?;
     let set = cluster.pm(&["cert", "authority", "cluster"]).await?;

@@ -1,10 +1,10 @@
 //! An image on three machines: its database and its volume move, a firewall is flushed, and the power is cut.
 
 use std::fs;
-use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use integration::{NamespaceCluster, eventually};
+use testing::{need, require};
 
 use super::{THREE, package_is_on_disk};
 
@@ -70,19 +70,8 @@ async fn deploy(cluster: &NamespaceCluster) -> Result<()> {
 
 #[tokio::test]
 async fn an_image_follows_its_data_and_survives_a_flushed_firewall_and_a_power_cut() -> Result<()> {
-    let programs = [
-        "/usr/bin/buildah",
-        "/bin/busybox",
-        "/usr/sbin/nft",
-        "/usr/bin/redis-server",
-    ];
-    if !programs.iter().all(|path| Path::new(path).exists()) {
-        eprintln!("SKIPPED: this needs buildah, busybox-static, nftables and Redis");
-        return Ok(());
-    }
-    let Some(mut cluster) = NamespaceCluster::start_lifelike(&THREE, 0, 640).await? else {
-        return Ok(());
-    };
+    require(&[need::BUILDAH, need::BUSYBOX, need::REDIS]);
+    let mut cluster = NamespaceCluster::start_lifelike(&THREE, 0, 640).await?;
     deploy(&cluster).await?;
     let store = format!(
         "echo stored > /srv/index.html; chown 33:44 /srv/index.html; {}",

@@ -8,9 +8,7 @@ use crate::logs::talker;
 
 #[tokio::test]
 async fn a_search_finds_the_lines_of_a_machine_that_is_dead_or_removed() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&THREE).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&THREE).await?;
     let mut application = talker("web")?;
     application.set("/instances/0/quantity", 3.into())?;
     cluster.deploy(&application).await?;

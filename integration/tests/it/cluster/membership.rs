@@ -26,9 +26,7 @@ fn loud_lines(cluster: &NamespaceCluster) -> Result<usize> {
 
 #[tokio::test]
 async fn s3_a_machine_that_was_removed_while_it_was_away_stops_what_it_runs() -> Result<()> {
-    let Some(cluster) = NamespaceCluster::start(&PARTED).await? else {
-        return Ok(());
-    };
+    let cluster = NamespaceCluster::start(&PARTED).await?;
     cluster.deploy(&servers(4)?).await?;
     let away = 5;
     cluster.network.unplug(away)?;
@@ -53,9 +51,7 @@ async fn s3_a_machine_that_was_removed_while_it_was_away_stops_what_it_runs() ->
 
 #[tokio::test]
 async fn r11_pacemakers_come_and_go_and_nothing_is_lost() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start_with_room(&["pacemaker"], 4).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start_with_room(&["pacemaker"], 4).await?;
     let history = History::start(&[cluster.client_of(1)?], &HistoryOptions::steady("kept"));
     for machines in [[2, 3], [4, 5]] {
         for machine in machines {
@@ -100,9 +96,7 @@ async fn r11_pacemakers_come_and_go_and_nothing_is_lost() -> Result<()> {
 
 #[tokio::test]
 async fn r12_a_pacemaker_of_another_cluster_is_not_listened_to() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&PACEMAKERS).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let leader = cluster.leader().await?;
     let replaced = cluster.pacemakers_but(&[leader])[0];

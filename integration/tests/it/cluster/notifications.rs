@@ -2,18 +2,16 @@
 
 use anyhow::{Result, ensure};
 use integration::{NamespaceCluster, TestApp};
+use testing::{need, require};
 
 use super::THREE;
 use crate::notifications::{Receivers, broken};
 
 #[tokio::test]
 async fn the_next_leader_sends_each_message_once_and_reports_the_dead_machine() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&THREE).await? else {
-        return Ok(());
-    };
-    let Some(receivers) = Receivers::start(&cluster.network.observer().to_string()).await? else {
-        return Ok(());
-    };
+    require(&[need::AIOSMTPD]);
+    let mut cluster = NamespaceCluster::start(&THREE).await?;
+    let receivers = Receivers::start(&cluster.network.observer().to_string()).await?;
     receivers
         .add(&cluster.logins(), "/all", &["webhook"])
         .await?

@@ -5,32 +5,20 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use integration::{History, HistoryOptions, NamespaceCluster, Record, eventually};
 use nix::sys::signal::Signal;
+use testing::rounds;
 use tokio::time::Instant;
 
 use super::{PACEMAKERS, lasts};
 
-/// Rounds of a story that is told in continuous integration; more by the variable.
-const ROUNDS: usize = 5;
-/// Says how many rounds there are: 50 for a night.
-const ROUNDS_VARIABLE: &str = "PM_TEST_ROUNDS";
 /// A cluster keeps 1,000 workspaces.
 const WRITES_OF_ALL_ROUNDS: usize = 900;
 /// Longer than any failure detector waits.
 const LONG: Duration = Duration::from_secs(5);
 
-fn rounds() -> usize {
-    std::env::var(ROUNDS_VARIABLE)
-        .ok()
-        .and_then(|text| text.parse().ok())
-        .unwrap_or(ROUNDS)
-}
-
 #[tokio::test]
 async fn r1_killed_leaders_lose_nothing_that_was_acknowledged() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&PACEMAKERS).await? else {
-        return Ok(());
-    };
-    let rounds = rounds();
+    let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
+    let rounds = rounds::<usize>(2, 5, 50);
     let clients = clients(&cluster)?;
     let mut records: Vec<Record> = Vec::new();
     for round in 1..=rounds {
@@ -72,9 +60,7 @@ async fn r1_killed_leaders_lose_nothing_that_was_acknowledged() -> Result<()> {
 
 #[tokio::test]
 async fn r2_all_killed_in_a_burst_lose_nothing_that_was_acknowledged() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&PACEMAKERS).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let mut records = Vec::new();
     for (round, order) in [[1, 2, 3], [3, 1, 2], [2, 3, 1]].into_iter().enumerate() {
@@ -117,9 +103,7 @@ async fn r2_all_killed_in_a_burst_lose_nothing_that_was_acknowledged() -> Result
 
 #[tokio::test]
 async fn r8_a_paused_leader_comes_back_as_a_follower_and_says_nothing_stale() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&PACEMAKERS).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let leader = cluster.leader().await?;
     let others = cluster.pacemakers_but(&[leader]);

@@ -5,18 +5,16 @@ use std::io::Read as _;
 use anyhow::{Context as _, Result, ensure};
 use common::digest::Digest;
 use integration::{ALL_ROLES, NamespaceCluster, TestApp};
+use testing::{need, require};
 
 /// More than the disk takes while it fails, however well it is packed.
 const NOISE_BYTES: u64 = 4 << 20;
 
 #[tokio::test]
 async fn e1_a_package_that_did_not_reach_the_disk_is_sent_anew() -> Result<()> {
-    let Some(cluster) = NamespaceCluster::start(&[ALL_ROLES]).await? else {
-        return Ok(());
-    };
-    let Some(disk) = cluster.put_packages_on_disk(1)? else {
-        return Ok(());
-    };
+    require(&[need::EXT4, need::LOOP_DEVICES]);
+    let cluster = NamespaceCluster::start(&[ALL_ROLES]).await?;
+    let disk = cluster.put_packages_on_disk(1)?;
     let site = TestApp::site("web", "body")?;
     let mut noise = Vec::new();
     let random = std::fs::File::open("/dev/urandom").context("opening a source of noise")?;

@@ -26,9 +26,7 @@ const WRITES_OF_A_ROUND: usize = 200;
 
 #[tokio::test]
 async fn r4_an_isolated_leader_acknowledges_nothing() -> Result<()> {
-    let Some(cluster) = NamespaceCluster::start(&PACEMAKERS).await? else {
-        return Ok(());
-    };
+    let cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let leader = cluster.leader().await?;
     let others = cluster.pacemakers_but(&[leader]);
@@ -96,9 +94,7 @@ async fn tempt(cluster: &NamespaceCluster, machine: u8) -> Result<usize> {
 
 #[tokio::test]
 async fn r5_a_leader_that_cannot_hear_or_cannot_speak_is_replaced() -> Result<()> {
-    let Some(cluster) = NamespaceCluster::start(&PACEMAKERS).await? else {
-        return Ok(());
-    };
+    let cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let history = History::start(&clients, &HistoryOptions::steady("kept"));
     history.wait_for(10).await?;
@@ -131,9 +127,7 @@ async fn r5_a_leader_that_cannot_hear_or_cannot_speak_is_replaced() -> Result<()
 
 #[tokio::test]
 async fn r6_two_that_do_not_see_each_other_change_the_leader_at_most_once() -> Result<()> {
-    let Some(cluster) = NamespaceCluster::start(&PACEMAKERS).await? else {
-        return Ok(());
-    };
+    let cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let history = History::start(&clients, &HistoryOptions::steady("kept"));
     history.wait_for(10).await?;
@@ -188,9 +182,7 @@ fn shuffled(mut chance: u64) -> Vec<(u8, u8)> {
 /// What is seen throughout is checked at the end: every acknowledged write is there, once, everywhere.
 #[tokio::test]
 async fn r7_links_that_clog_one_by_one_and_clear_in_any_order_heal_cleanly() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&PACEMAKERS).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let mut records = Vec::new();
     for round in 0..ROUNDS {

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use integration::{History, HistoryOptions, NamespaceCluster};
+use testing::rounds;
 
 use super::pacemakers::clients;
 use super::{THREE, lasts, servers};
@@ -14,28 +15,17 @@ const ALONE: Duration = Duration::from_secs(4);
 const WRITES_OF_ALL_ROUNDS: usize = 800;
 /// Of those of a round, how many are acknowledged when others are under way.
 const WRITES_BEFORE_THE_CUT: usize = 16;
-/// In a row.
-const CYCLES: usize = 10;
-/// Says how many cycles there are, where ten are too many.
-const CYCLES_VARIABLE: &str = "PM_TEST_POWER_CYCLES";
 /// In this order power comes back, one after the other.
 const ORDERS: [[u8; 3]; 3] = [[1, 2, 3], [3, 2, 1], [2, 3, 1]];
 
-fn cycles() -> usize {
-    let told = std::env::var(CYCLES_VARIABLE).ok();
-    told.and_then(|text| text.parse().ok()).unwrap_or(CYCLES)
-}
-
 #[tokio::test]
-async fn power_that_is_cut_ten_times_in_a_row_comes_back_to_a_cluster_that_serves() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&THREE).await? else {
-        return Ok(());
-    };
+async fn power_that_is_cut_again_and_again_comes_back_to_a_cluster_that_serves() -> Result<()> {
+    let mut cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(3)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
     let clients = clients(&cluster)?;
     let mut records = Vec::new();
-    let cycles = cycles();
+    let cycles = rounds::<usize>(3, 10, 10);
     for (round, order) in ORDERS.into_iter().cycle().take(cycles).enumerate() {
         let load = cluster.load(2, "web", 2);
         load.wait_for(20).await?;

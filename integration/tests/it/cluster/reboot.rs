@@ -3,15 +3,13 @@
 use anyhow::{Result, ensure};
 use integration::{ALL_ROLES, NamespaceCluster, TestApp};
 use serde_json::json;
+use testing::{need, require};
 
 use super::{THREE, servers};
-use crate::databases::servers::has_redis;
 
 #[tokio::test]
 async fn rebooting_machine_drains_and_returns_and_no_request_fails() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&THREE).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(3)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
     let rebooted = cluster.leader().await?;
@@ -45,12 +43,8 @@ while :; do sleep 0.1; done
 
 #[tokio::test]
 async fn applications_get_their_grace_period_before_their_databases_stop() -> Result<()> {
-    if !has_redis()? {
-        return Ok(());
-    }
-    let Some(mut cluster) = NamespaceCluster::start(&[ALL_ROLES]).await? else {
-        return Ok(());
-    };
+    require(&[need::REDIS]);
+    let mut cluster = NamespaceCluster::start(&[ALL_ROLES]).await?;
     let mut worker = TestApp::command("worker", "sh worker.sh")?;
     worker.file("worker.sh", WORKER)?;
     worker

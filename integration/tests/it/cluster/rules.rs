@@ -21,13 +21,13 @@ struct Shop {
 }
 
 impl Shop {
-    async fn start() -> Result<Option<Self>> {
+    async fn start() -> Result<Self> {
         let cluster = NamespaceCluster::start(&["pacemaker", "heart,router", "router"]).await?;
         let client = Client::builder()
             .no_proxy()
             .redirect(Policy::none())
             .build()?;
-        Ok(cluster.map(|cluster| Self { cluster, client }))
+        Ok(Self { cluster, client })
     }
 
     /// Runs a command that must succeed, and returns its output.

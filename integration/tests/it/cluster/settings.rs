@@ -31,9 +31,7 @@ async fn change_and_kill(cluster: &mut NamespaceCluster, level: usize, victim: u
 
 #[tokio::test]
 async fn settings_change_without_a_lost_request_while_machines_are_killed() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&PARTED).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&PARTED).await?;
     deploy(&cluster).await?;
     cluster.answers_through(&[4, 5], "web").await?;
 
@@ -60,9 +58,7 @@ async fn settings_change_without_a_lost_request_while_machines_are_killed() -> R
 
 #[tokio::test]
 async fn fifty_changes_of_settings_lose_no_request() -> Result<()> {
-    let Some(cluster) = NamespaceCluster::start(&PARTED).await? else {
-        return Ok(());
-    };
+    let cluster = NamespaceCluster::start(&PARTED).await?;
     deploy(&cluster).await?;
     cluster.answers_through(&[4, 5], "web").await?;
     let both = [cluster.load(4, "web", 2), cluster.load(5, "web", 2)];
@@ -85,9 +81,7 @@ async fn fifty_changes_of_settings_lose_no_request() -> Result<()> {
 
 #[tokio::test]
 async fn application_has_its_secrets_before_any_pacemaker_is_back() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&THREE).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&THREE).await?;
     let home = cluster.directory().join("config");
     let set = ["env", "set", "web", "API_KEY"];
     PmOutput::with_input(&home, &set, SECRET).await?.success()?;

@@ -77,9 +77,7 @@ async fn lose_second_machine(cluster: &mut NamespaceCluster) -> Result<()> {
 
 #[tokio::test]
 async fn instances_on_two_machines_share_files_that_outlive_a_machine() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&[ALL_ROLES, "heart"]).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&[ALL_ROLES, "heart"]).await?;
     let [storage, bare] = ["storage", "nfs"].map(|name| cluster.directory().join(name));
     fs::create_dir(&storage)?;
     fs::create_dir(&bare)?;

@@ -9,10 +9,7 @@ use super::servers;
 #[tokio::test]
 async fn a_request_wakes_an_instance_without_pacemakers_even_while_its_agent_restarts() -> Result<()>
 {
-    let Some(mut cluster) = NamespaceCluster::start(&["pacemaker", "heart", "router"]).await?
-    else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&["pacemaker", "heart", "router"]).await?;
     let mut web = servers(1)?;
     cluster
         .deploy(web.set("/instances/0/sleep", json!("5s"))?)

@@ -7,9 +7,7 @@ use super::THREE;
 
 #[tokio::test]
 async fn three_machines_become_a_cluster_that_serves_and_changes_under_load() -> Result<()> {
-    let Some(cluster) = NamespaceCluster::start(&THREE).await? else {
-        return Ok(());
-    };
+    let cluster = NamespaceCluster::start(&THREE).await?;
     let mut application = TestApp::site("web", "one")?;
     application.set("/instances/0/quantity", 3.into())?;
     cluster.deploy(&application).await?;

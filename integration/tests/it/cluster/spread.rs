@@ -34,9 +34,7 @@ async fn explains_the_losses(cluster: &NamespaceCluster) -> Result<()> {
 async fn instances_spread_out_after_an_incident_and_to_a_new_machine_without_a_lost_request()
 -> Result<()> {
     let roles = ["pacemaker,router", SERVING, SERVING];
-    let Some(mut cluster) = NamespaceCluster::start_with_room(&roles, 1).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start_with_room(&roles, 1).await?;
     cluster.deploy(&servers(3)?).await?;
     let mut single = TestApp::server("single", "body")?;
     single.set("/instances/0/exclusive", true.into())?;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use integration::{eventually, lasts};
+use testing::{Tier, rounds};
 
 use self::shop::{Fault, Shop, now};
 
@@ -153,9 +154,7 @@ async fn lose_pacemakers_and_standby(shop: &mut Shop) -> Result<()> {
 
 #[tokio::test]
 async fn standby_is_added_takes_over_and_is_removed_without_losing_a_write() -> Result<()> {
-    let Some(mut shop) = Shop::start(false).await? else {
-        return Ok(());
-    };
+    let mut shop = Shop::start(false).await?;
 
     let url = add_standby(&shop).await?;
     split(&mut shop, &url).await?;
@@ -183,14 +182,16 @@ async fn standby_is_added_takes_over_and_is_removed_without_losing_a_write() -> 
 /// first one.
 #[tokio::test]
 async fn random_sequences_of_faults_lose_no_write() -> Result<()> {
-    let Some(mut shop) = Shop::start(true).await? else {
-        return Ok(());
-    };
+    let mut shop = Shop::start(true).await?;
     let first = number_in("PM_TEST_SEED")?.unwrap_or(1);
 
     // Both times outlast a lease.
-    let (count, longest) =
-        number_in("PM_TEST_ROUNDS")?.map_or((10, 3_500), |rounds| (rounds, 5_000));
+    let longest = if Tier::current() == Tier::Soak {
+        5_000
+    } else {
+        3_500
+    };
+    let count: u64 = rounds(3, 10, 200);
 
     for seed in first..first + count {
         let (primary, standby) = shop.pair().await?;
@@ -246,13 +247,8 @@ async fn measure(
 
 /// Prints the table in `docs/standby.md`.
 #[tokio::test]
-async fn each_fault_causes_only_a_short_outage() -> Result<()> {
-    if number_in("PM_TEST_ROUNDS")?.is_none() {
-        return Ok(());
-    }
-    let Some(mut shop) = Shop::start(true).await? else {
-        return Ok(());
-    };
+async fn soak_each_fault_causes_only_a_short_outage() -> Result<()> {
+    let mut shop = Shop::start(true).await?;
 
     for fault in FAULTS {
         // After a failover in the first round, the last one hits the other machine.

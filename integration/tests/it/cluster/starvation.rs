@@ -40,9 +40,7 @@ impl Drop for Loops {
 
 #[tokio::test]
 async fn e6_a_starved_machine_changes_no_leader_and_loses_no_node() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&THREE).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(3)?).await?;
     let leader = cluster.leader().await?;
     let term = cluster.term(leader).await?;

@@ -19,9 +19,7 @@ const COMPARED: usize = 200;
 
 #[tokio::test]
 async fn r9_a_follower_behind_a_narrow_cable_catches_up_and_disturbs_nobody() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&PACEMAKERS).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let leader = cluster.leader().await?;
     let slow = cluster.pacemakers_but(&[leader])[0];
@@ -50,9 +48,7 @@ async fn r9_a_follower_behind_a_narrow_cable_catches_up_and_disturbs_nobody() ->
 
 #[tokio::test]
 async fn r10_a_follower_that_hangs_costs_a_write_at_most_twice_its_time() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start(&PACEMAKERS).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let all = clients(&cluster)?;
     let leader = cluster.leader().await?;
     let hung = cluster.pacemakers_but(&[leader])[0];
@@ -94,9 +90,7 @@ async fn r10_a_follower_that_hangs_costs_a_write_at_most_twice_its_time() -> Res
 
 #[tokio::test]
 async fn r12_a_pacemaker_without_its_disk_counts_for_nothing_until_it_joins_anew() -> Result<()> {
-    let Some(mut cluster) = NamespaceCluster::start_with_room(&PACEMAKERS, 1).await? else {
-        return Ok(());
-    };
+    let mut cluster = NamespaceCluster::start_with_room(&PACEMAKERS, 1).await?;
     let leader = cluster.leader().await?;
     let emptied = cluster.pacemakers_but(&[leader])[0];
     let rest: Vec<_> = cluster

@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use integration::eventually;
+use testing::rounds;
 
 use super::Admin;
 use crate::databases::gate::Gate;
@@ -11,8 +12,6 @@ use crate::databases::{POSTGRES, application};
 
 /// Messages to the server between two deaths of a leader, where a night has time for each.
 const STEP: usize = 4;
-/// Says that a night has the time.
-const ROUNDS_VARIABLE: &str = "PM_TEST_ROUNDS";
 
 /// Kills whoever leads, and starts it again.
 async fn replace_leader(admin: &mut Admin) -> Result<()> {
@@ -40,15 +39,13 @@ async fn count(port: u16) -> Result<String> {
 
 #[tokio::test]
 async fn leader_that_dies_at_any_step_leaves_one_database_or_none() -> Result<()> {
-    let Some(server) = servers::postgres().await? else {
-        return Ok(());
-    };
+    let server = servers::postgres().await?;
     let gate = Gate::to(server.port).await?;
     let mut admin = Admin::with_three_pacemakers().await?;
     let port = gate.port;
     servers::offer(&admin.config(), POSTGRES, ("admin", port)).await?;
     let shop = application("shop", POSTGRES, "true")?;
-    let step = std::env::var(ROUNDS_VARIABLE).map_or(STEP, |_| 1);
+    let step = STEP.div_ceil(rounds(1, 1, 50));
     let mut deaths = 0;
     for messages in (1..).step_by(step) {
         gate.close_after(messages);

@@ -12,6 +12,7 @@ use common::protocol::ProtocolVersion;
 use integration::{Connection, Load, Released, TestApp, eventually};
 use pacemaker_client::Client;
 use serde_json::Value;
+use testing::{need, require};
 
 use super::recovery::HOST;
 use super::{ALL, Admin, text};
@@ -141,11 +142,16 @@ async fn second_release_and_this_one_work_together_until_the_last_pacemaker_is_u
     work_together(Released::SECOND).await
 }
 
+#[tokio::test]
+async fn third_release_and_this_one_work_together_until_the_last_pacemaker_is_upgraded()
+-> Result<()> {
+    work_together(Released::THIRD).await
+}
+
 async fn work_together(released: Released) -> Result<()> {
+    require(&[need::RELEASED_PROGRAMS]);
     let mut admin = Admin::new()?;
-    let Some(old) = released.program(admin.directory.path())? else {
-        return Ok(());
-    };
+    let old = released.program(admin.directory.path())?;
     admin.programs = (1..=3).map(|machine| (machine, old.clone())).collect();
     let made = admin.make_three().await?;
     let clients = admin.clients(&made)?;
@@ -160,7 +166,7 @@ async fn work_together(released: Released) -> Result<()> {
     admin.led_by(&[3]).await?;
     admin.work(&clients, &site, "new-leads").await?;
     let status = clients[&3].cluster_status().await?;
-    assert_eq!(status.protocol, released.protocol);
+    assert_eq!(status.protocol.0, released.protocol);
     let said = admin.pm(&["cluster", "status"]).await?.success()?.stdout;
     assert!(said.contains("All is well."), "{said}");
 
@@ -190,13 +196,11 @@ async fn work_together(released: Released) -> Result<()> {
 
 #[tokio::test]
 async fn released_machines_join_new_pacemakers_as_heart_and_router_only() -> Result<()> {
+    require(&[need::RELEASED_PROGRAMS]);
     let mut admin = Admin::new()?;
     let directory = admin.directory.path();
     let first = Released::FIRST.program(directory)?;
     let second = Released::SECOND.program(directory)?;
-    let Some((first, second)) = first.zip(second) else {
-        return Ok(());
-    };
     admin.init().await?;
     admin.start(1)?;
     admin.lists(1).await?;
@@ -270,7 +274,7 @@ async fn old_routers_keep_a_private_application_closed(admin: &mut Admin) -> Res
 /// Its certificates ended while it was off.
 #[tokio::test]
 async fn data_of_released_agents_opens_whole() -> Result<()> {
-    for released in [Released::FIRST, Released::SECOND] {
+    for released in Released::ALL {
         opens_whole(released)
             .await
             .with_context(|| format!("{released:?}"))?;
@@ -280,9 +284,7 @@ async fn data_of_released_agents_opens_whole() -> Result<()> {
 
 async fn opens_whole(released: Released) -> Result<()> {
     let mut admin = Admin::new()?;
-    if !released.data("agent", admin.directory.path())? {
-        return Ok(());
-    }
+    released.data("agent", admin.directory.path())?;
     fs::rename(admin.directory.path().join("data"), admin.data(1))?;
     let login = admin.config().join("paasmaker");
     fs::create_dir_all(&login)?;

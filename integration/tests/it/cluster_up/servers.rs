@@ -2,12 +2,13 @@
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Stdio;
 
-use anyhow::{Context as _, Result, ensure};
-use integration::{Connection, Network, PmOutput, eventually, network_or_skip, pm_program};
+use anyhow::{Context as _, Result};
+use integration::{Connection, Network, PmOutput, eventually, pm_program};
 use tempfile::TempDir;
+use testing::{need, require};
 use tokio::process::{Child, Command};
 
 use crate::support::typed;
@@ -22,31 +23,11 @@ pub(super) struct Servers {
     directory: TempDir,
 }
 
-/// The root that `.ci/run` creates; none, with a notice, if it is missing.
-fn debian() -> Result<Option<PathBuf>> {
-    let home = std::env::home_dir().context("there is a home directory")?;
-    let root = home.join(".cache/paasmaker/debian-server");
-    if root.exists() && Path::new("/usr/bin/systemd-nspawn").exists() {
-        return Ok(Some(root));
-    }
-    ensure!(
-        std::env::var_os("CI").is_none(),
-        "{} is missing",
-        root.display()
-    );
-    println!(
-        "SKIPPED: this needs systemd-nspawn and {}; .ci/run creates it",
-        root.display()
-    );
-    Ok(None)
-}
-
 impl Servers {
-    /// Boots up to four servers; none where that is impossible.
-    pub(super) async fn boot(count: u8) -> Result<Option<Self>> {
-        let (Some(debian), Some(network)) = (debian()?, network_or_skip(count)?) else {
-            return Ok(None);
-        };
+    /// Boots up to four servers.
+    pub(super) async fn boot(count: u8) -> Result<Self> {
+        require(&[need::ROOT, need::NSPAWN, need::SSH]);
+        let (debian, network) = (need::DEBIAN_SERVER.path(), Network::build(count)?);
         let directory = tempfile::tempdir()?;
         let place = directory.path();
         let (mut config, mut hosts) = (String::new(), String::new());
@@ -94,11 +75,11 @@ impl Servers {
             })
             .await?;
         }
-        Ok(Some(Self {
+        Ok(Self {
             network,
             _machines: machines,
             directory,
-        }))
+        })
     }
 
     /// The administrator's working directory.

@@ -10,6 +10,7 @@ use common::digest::Digest;
 use common::secret::Secret;
 use integration::{DevProcess, PmOutput};
 use pacemaker_client::Client;
+use testing::{need, require};
 use tokio::process::Command;
 
 use super::{invite, tell};
@@ -26,15 +27,6 @@ async fn code(when: &str) -> Result<String> {
     let output = Command::new("oathtool").args(arguments).output().await?;
     ensure!(output.status.success(), "{output:?}");
     Ok(String::from_utf8(output.stdout)?.trim().to_owned())
-}
-
-async fn has_oathtool() -> Result<bool> {
-    let is_installed = code("now").await.is_ok();
-    if !is_installed {
-        ensure!(std::env::var_os("CI").is_none(), "oathtool is missing");
-        println!("SKIPPED: oathtool is not installed");
-    }
-    Ok(is_installed)
 }
 
 /// Invites a user, who chooses a password. Returns a client with that session.
@@ -61,9 +53,7 @@ async fn log_in(dev: &DevProcess, code: &str) -> Result<PmOutput> {
 
 #[tokio::test]
 async fn pm_login_needs_an_unused_code_until_an_invitation_resets_it() -> Result<()> {
-    if !has_oathtool().await? {
-        return Ok(());
-    }
+    require(&[need::OATHTOOL]);
     let dev = DevProcess::start().await?;
     let ada = join(&dev, "ada").await?;
     let request = SecondFactorRequest {
@@ -100,9 +90,7 @@ async fn pm_login_needs_an_unused_code_until_an_invitation_resets_it() -> Result
 
 #[tokio::test]
 async fn second_factor_and_sessions_are_managed_in_the_browser() -> Result<()> {
-    if !has_oathtool().await? {
-        return Ok(());
-    }
+    require(&[need::NODE, need::CHROMIUM, need::PLAYWRIGHT, need::OATHTOOL]);
     let dev = DevProcess::start().await?;
     let invitation = invite(&dev, "ada").await?;
 

@@ -5,6 +5,7 @@ use std::fs;
 use anyhow::{Context as _, Result};
 use integration::{DevProcess, eventually};
 use serde_json::Value;
+use testing::{need, require};
 
 use super::{MYSQL, POSTGRES, application, piped, servers};
 use crate::support::deploy;
@@ -157,9 +158,7 @@ async fn directory_survives_mistakes() -> Result<()> {
 
 #[tokio::test]
 async fn mariadb_survives_mistakes() -> Result<()> {
-    let Some(server) = servers::mariadb().await? else {
-        return Ok(());
-    };
+    let server = servers::mariadb().await?;
     let dev = DevProcess::start().await?;
     server.offer(&dev, MYSQL, "admin").await?;
     data_survives_mistakes(&dev, &MARIADB).await?;
@@ -169,9 +168,7 @@ async fn mariadb_survives_mistakes() -> Result<()> {
 
 #[tokio::test]
 async fn postgres_survives_mistakes() -> Result<()> {
-    let Some(server) = servers::postgres().await? else {
-        return Ok(());
-    };
+    let server = servers::postgres().await?;
     let dev = DevProcess::start().await?;
     server.offer(&dev, POSTGRES, "admin").await?;
     data_survives_mistakes(&dev, &POSTGRESQL).await?;
@@ -204,9 +201,7 @@ async fn postgres_survives_mistakes() -> Result<()> {
 
 #[tokio::test]
 async fn backup_that_cannot_be_restored_is_reported() -> Result<()> {
-    if !servers::has_postgres()? {
-        return Ok(());
-    }
+    require(&[need::POSTGRES]);
     let dev = DevProcess::start().await?;
     deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
     // The row was valid when it was written, but would be refused now.

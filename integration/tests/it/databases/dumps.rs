@@ -127,9 +127,7 @@ async fn output(mut command: Command, input: &[u8]) -> Result<Vec<u8>> {
 
 #[tokio::test]
 async fn whatever_postgres_exports_can_be_imported_again() -> Result<()> {
-    let Some(server) = servers::postgres().await? else {
-        return Ok(());
-    };
+    let server = servers::postgres().await?;
     let psql = async |user: &str, database: &str, script: &str| {
         let mut psql = Command::new("psql");
         let port = server.port.to_string();
@@ -196,9 +194,7 @@ async fn whatever_postgres_exports_can_be_imported_again() -> Result<()> {
 
 #[tokio::test]
 async fn whatever_mariadb_exports_can_be_imported_again() -> Result<()> {
-    let Some(server) = servers::mariadb().await? else {
-        return Ok(());
-    };
+    let server = servers::mariadb().await?;
     let mysql = async |user: &str, script: &str| {
         let mut mysql = Command::new("mysql");
         mysql.args([

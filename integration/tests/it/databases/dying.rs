@@ -26,11 +26,8 @@ async fn die(dev: &mut DevProcess) -> Result<()> {
 
 #[tokio::test]
 async fn one_account_is_made_and_none_is_left_whenever_the_leader_dies() -> Result<()> {
+    let server = servers::postgres().await?;
     let mut dev = DevProcess::start().await?;
-    let Some(server) = servers::postgres().await? else {
-        dev.passed();
-        return Ok(());
-    };
     server.offer(&dev, POSTGRES, "admin").await?;
     let url = format!("postgresql://admin@127.0.0.1:{}/postgres", server.port);
     let shop = application("shop", POSTGRES, COUNT_IN_POSTGRES)?;

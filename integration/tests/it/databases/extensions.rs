@@ -4,10 +4,11 @@ use std::fs;
 
 use anyhow::Result;
 use integration::{DevProcess, TestApp};
+use testing::need;
 
 use super::managed::url;
 use super::writer::query;
-use super::{POSTGRES, application, deploy_until_it_waits, piped, servers};
+use super::{POSTGRES, application, deploy_until_it_waits, piped};
 use crate::support::deploy;
 
 /// Uses `earthdistance`, which ships with PostgreSQL but is not trusted.
@@ -23,9 +24,7 @@ fn shop(extensions: &str) -> Result<TestApp> {
 
 #[tokio::test]
 async fn extensions_of_the_manifest_are_created_imported_and_restored() -> Result<()> {
-    let Some(programs) = servers::postgres_programs() else {
-        return servers::has_postgres().map(|_| ());
-    };
+    let programs = need::POSTGRES.path();
     let dev = DevProcess::start().await?;
     deploy(&dev, &shop("pg_trgm")?).await?;
     fs::write(dev.directory().join("dump.sql"), DUMP)?;

@@ -4,8 +4,9 @@ use std::fs;
 
 use anyhow::Result;
 use integration::{DevProcess, PmOutput};
+use testing::{need, require};
 
-use super::{POSTGRES, piped, servers};
+use super::{POSTGRES, piped};
 use crate::support::body;
 
 const PROCFILE: &str = "\
@@ -33,9 +34,7 @@ from Heroku
 
 #[tokio::test]
 async fn application_moves_in_from_heroku_with_its_data() -> Result<()> {
-    if !servers::has_postgres()? {
-        return Ok(());
-    }
+    require(&[need::POSTGRES]);
     let dev = DevProcess::start().await?;
     let project = dev.directory().join("shop");
     fs::create_dir(&project)?;

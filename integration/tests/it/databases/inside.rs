@@ -5,10 +5,11 @@ use integration::{DevProcess, eventually};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use reqwest::Url;
+use testing::{need, require};
 
 use super::managed::url;
 use super::writer::query;
-use super::{COUNT_IN_POSTGRES, POSTGRES, application, servers};
+use super::{COUNT_IN_POSTGRES, POSTGRES, application};
 use crate::support::deploy;
 
 /// Makes the server believe that another version of ICU built its indexes, and stops it.
@@ -34,9 +35,7 @@ async fn pretend_other_icu(dev: &DevProcess, url: &str) -> Result<()> {
 
 #[tokio::test]
 async fn locks_are_shown_and_text_indexes_follow_icu() -> Result<()> {
-    if !servers::has_postgres()? {
-        return Ok(());
-    }
+    require(&[need::POSTGRES]);
     let dev = DevProcess::start().await?;
     deploy(&dev, &application("shop", POSTGRES, COUNT_IN_POSTGRES)?).await?;
     let url = url(&dev, "DATABASE_URL").await?;

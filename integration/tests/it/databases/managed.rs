@@ -5,12 +5,11 @@ use integration::{DevOptions, DevProcess, TestApp, eventually};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
+use testing::{need, require};
 
 use super::mysql;
 use super::writer::{Writer, query};
-use super::{
-    COUNT_IN_MYSQL, COUNT_IN_POSTGRES, MYSQL, POSTGRES, application, piped, read, servers,
-};
+use super::{COUNT_IN_MYSQL, COUNT_IN_POSTGRES, MYSQL, POSTGRES, application, piped, read};
 use crate::console;
 use crate::support::deploy;
 
@@ -38,9 +37,7 @@ async fn kill_server(dev: &DevProcess, name: &str) -> Result<()> {
 /// What was acknowledged survives the server, the agent, and both.
 #[tokio::test]
 async fn server_of_its_own_keeps_what_it_has_acknowledged() -> Result<()> {
-    if !servers::has_postgres()? {
-        return Ok(());
-    }
+    require(&[need::POSTGRES]);
     let mut dev = DevProcess::start().await?;
     let shop = application(
         "shop",
@@ -85,9 +82,7 @@ async fn server_of_its_own_keeps_what_it_has_acknowledged() -> Result<()> {
 /// The sample of the README, on a machine that has PostgreSQL.
 #[tokio::test]
 async fn sample_has_a_database_after_the_first_command() -> Result<()> {
-    if !servers::has_postgres()? {
-        return Ok(());
-    }
+    require(&[need::POSTGRES]);
     let samples = concat!(env!("CARGO_MANIFEST_DIR"), "/../manifests/notes");
     let dev = DevProcess::start_with(DevOptions {
         deploy: Some(samples.into()),
@@ -126,9 +121,7 @@ async fn sample_has_a_database_after_the_first_command() -> Result<()> {
 /// Where nobody offers a server, the one that the manifest of 2013 asks for is the cluster's own.
 #[tokio::test]
 async fn backups_are_made_and_restored() -> Result<()> {
-    if !servers::has_postgres()? {
-        return Ok(());
-    }
+    require(&[need::POSTGRES]);
     let dev = DevProcess::start().await?;
     let shop = application("shop", POSTGRES, COUNT_IN_POSTGRES)?;
     deploy(&dev, &shop).await?;
@@ -197,9 +190,7 @@ async fn has_its_schema_again(dev: &DevProcess, url: &str) -> Result<()> {
 /// The old password is good until no process has it, and no longer.
 #[tokio::test]
 async fn passwords_are_changed_by_a_release() -> Result<()> {
-    if !servers::has_postgres()? {
-        return Ok(());
-    }
+    require(&[need::POSTGRES]);
     let dev = DevProcess::start().await?;
     let shop = application("shop", POSTGRES, COUNT_IN_POSTGRES)?;
     deploy(&dev, &shop).await?;
@@ -294,9 +285,7 @@ async fn redis_changes_its_password(dev: &DevProcess) -> Result<()> {
 
 #[tokio::test]
 async fn mariadb_and_redis_run_in_the_cluster_too() -> Result<()> {
-    if !servers::has_mariadb()? || !servers::has_redis()? {
-        return Ok(());
-    }
+    require(&[need::MARIADB, need::REDIS]);
     let dev = DevProcess::start().await?;
     let shop = application("shop", MYSQL, COUNT_IN_MYSQL)?;
     deploy(&dev, &shop).await?;

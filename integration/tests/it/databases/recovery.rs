@@ -8,10 +8,11 @@ use common::api::recovery::{ARCHIVE, ArchiveView, RECOVER, RecoverRequest};
 use common::id::ServiceName;
 use common::time::Timestamp;
 use integration::{DevProcess, eventually, lasts};
+use testing::{need, require};
 
 use super::managed::url;
 use super::writer::{Writer, query};
-use super::{POSTGRES, application, bucket, servers};
+use super::{POSTGRES, application, bucket};
 use crate::support::deploy;
 
 /// An explicit schedule starts the archive immediately.
@@ -85,9 +86,7 @@ async fn replace_leader(dev: &mut DevProcess) -> Result<()> {
 
 #[tokio::test]
 async fn dropped_table_is_recovered_with_the_rows_of_that_time() -> Result<()> {
-    if !servers::has_postgres()? {
-        return Ok(());
-    }
+    require(&[need::POSTGRES]);
     let dev = DevProcess::start().await?;
     deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
     let url = url(&dev, "DATABASE_URL").await?;
@@ -178,10 +177,8 @@ async fn kill_during_base_backups(dev: &mut DevProcess, url: &str) -> Result<u32
 }
 
 #[tokio::test]
-async fn recovery_from_a_bucket_is_exact_whenever_the_leader_dies() -> Result<()> {
-    if std::env::var("PM_TEST_ROUNDS").is_err() || !servers::has_postgres()? {
-        return Ok(());
-    }
+async fn soak_recovery_from_a_bucket_is_exact_whenever_the_leader_dies() -> Result<()> {
+    require(&[need::POSTGRES]);
     let mut dev = DevProcess::start().await?;
     bucket::keep_backups(&dev).await?;
     deploy(&dev, &application("shop", POSTGRES, "true")?).await?;

@@ -91,11 +91,8 @@ async fn with_redis(dev: &DevProcess, name: &str, plugin: &str) -> Result<()> {
 
 #[tokio::test]
 async fn keys_move_between_servers_of_both_kinds() -> Result<()> {
+    let server = servers::redis().await?;
     let dev = DevProcess::start().await?;
-    let Some(server) = servers::redis().await? else {
-        dev.passed();
-        return Ok(());
-    };
     server.offer(&dev, OFFERED, "default").await?;
     with_redis(&dev, "shop", OFFERED).await?;
     with_redis(&dev, "blog", OWN).await?;

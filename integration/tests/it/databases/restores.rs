@@ -8,6 +8,7 @@ use common::api::services::{EndedOrder, Origin, RESTORE, RestoreRequest};
 use common::id::ServiceName;
 use integration::{DevProcess, eventually, pm_program};
 use serde_json::Value;
+use testing::rounds;
 use tokio::process::Command;
 
 use super::backups::tested;
@@ -20,8 +21,6 @@ use crate::support::deploy;
 
 /// Messages to the server between two deaths of a leader, where a night has time for each.
 const STEP: usize = 50;
-/// Says that a night has the time.
-const ROUNDS_VARIABLE: &str = "PM_TEST_ROUNDS";
 
 /// What the service has when a backup is made, and afterwards.
 const BEFORE: &str = "CREATE TABLE writes (number bigint PRIMARY KEY); \
@@ -210,11 +209,7 @@ async fn shop_with_backup(kind: &DatabaseKind, server: &Server) -> Result<(DevPr
 }
 
 /// Kills the leader during a copy, its swap, and a clone: with 50 rounds, after each message to the server.
-async fn copies_survive(kind: &DatabaseKind, server: Option<Server>) -> Result<()> {
-    let (Ok(rounds), Some(server)) = (std::env::var(ROUNDS_VARIABLE), server) else {
-        println!("SKIPPED: it needs {ROUNDS_VARIABLE}");
-        return Ok(());
-    };
+async fn copies_survive(kind: &DatabaseKind, server: Server) -> Result<()> {
     let (mut process, gate) = shop_with_backup(kind, &server).await?;
     let (dev, gate, port) = (&mut process, &gate, server.port);
     deploy(dev, &application("source", kind.plugin, "true")?).await?;
@@ -238,7 +233,7 @@ async fn copies_survive(kind: &DatabaseKind, server: Option<Server>) -> Result<(
     };
     tested(dev, "source", 2).await?;
     let mut deaths = 0;
-    for messages in (1..).step_by(STEP.div_ceil(rounds.parse::<usize>()?.max(1))) {
+    for messages in (1..).step_by(STEP.div_ceil(rounds(1, 1, 50))) {
         let before = deaths;
         deaths += usize::from(restore(dev, gate, copy.clone(), messages).await?);
         assert_eq!(
@@ -286,7 +281,7 @@ async fn delete_replaced(kind: &DatabaseKind, dev: &DevProcess, port: u16) -> Re
 async fn survives(kind: &DatabaseKind, server: &Server) -> Result<()> {
     let (mut dev, gate) = shop_with_backup(kind, server).await?;
     let live = kind.databases(server.port).await?.remove(0);
-    let step = std::env::var(ROUNDS_VARIABLE).map_or(STEP, |_| 1);
+    let step = STEP.div_ceil(rounds(1, 1, 50));
     let mut deaths = 0;
     let url = url(&dev, "DATABASE_URL").await?;
     // Not through the gate, which counts the leader's messages.
@@ -339,26 +334,20 @@ async fn survives(kind: &DatabaseKind, server: &Server) -> Result<()> {
 
 #[tokio::test]
 async fn postgres_has_old_or_new_data_whenever_the_leader_dies() -> Result<()> {
-    match servers::postgres().await? {
-        Some(server) => survives(&POSTGRESQL, &server).await,
-        None => Ok(()),
-    }
+    survives(&POSTGRESQL, &servers::postgres().await?).await
 }
 
 #[tokio::test]
 async fn mariadb_has_old_or_new_data_whenever_the_leader_dies() -> Result<()> {
-    match servers::mariadb().await? {
-        Some(server) => survives(&MARIADB, &server).await,
-        None => Ok(()),
-    }
+    survives(&MARIADB, &servers::mariadb().await?).await
 }
 
 #[tokio::test]
-async fn postgres_copies_and_clones_are_complete_whenever_the_leader_dies() -> Result<()> {
+async fn soak_postgres_copies_and_clones_are_complete_whenever_the_leader_dies() -> Result<()> {
     copies_survive(&POSTGRESQL, servers::postgres().await?).await
 }
 
 #[tokio::test]
-async fn mariadb_copies_and_clones_are_complete_whenever_the_leader_dies() -> Result<()> {
+async fn soak_mariadb_copies_and_clones_are_complete_whenever_the_leader_dies() -> Result<()> {
     copies_survive(&MARIADB, servers::mariadb().await?).await
 }

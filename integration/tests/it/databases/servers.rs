@@ -11,6 +11,7 @@ use integration::{DevProcess, PmOutput, PortRange, eventually};
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use tempfile::TempDir;
+use testing::{need, require};
 use tokio::process::{Child, ChildStdin, Command};
 
 /// That of the account which makes others.
@@ -39,7 +40,7 @@ impl Server {
         program: &Path,
         (place, ports): (TempDir, PortRange),
         arguments: &[String],
-    ) -> Result<Option<Self>> {
+    ) -> Result<Self> {
         let mut server = Self {
             program: program.to_owned(),
             arguments: arguments.to_vec(),
@@ -49,7 +50,7 @@ impl Server {
             child: None,
         };
         server.start().await?;
-        Ok(Some(server))
+        Ok(server)
     }
 
     pub(crate) async fn start(&mut self) -> Result<()> {
@@ -136,38 +137,9 @@ pub(crate) async fn offer(
     Ok(said.await?.stdout)
 }
 
-/// Where the newest PostgreSQL is.
-pub(super) fn postgres_programs() -> Option<PathBuf> {
-    let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten();
-    let programs = versions.flatten().map(|version| version.path().join("bin"));
-    programs.filter(|path| path.join("postgres").exists()).max()
-}
-
-/// Whether clusters can run one themselves.
-pub(crate) fn has_postgres() -> Result<bool> {
-    postgres_programs().map_or_else(|| skip("postgresql"), |_| Ok(true))
-}
-
-pub(crate) fn has_mariadb() -> Result<bool> {
-    has("/usr/sbin/mariadbd", "mariadb-server")
-}
-
-pub(crate) fn has_redis() -> Result<bool> {
-    has("/usr/bin/redis-server", "redis-server")
-}
-
-fn has(program: &str, package: &str) -> Result<bool> {
-    if Path::new(program).exists() {
-        return Ok(true);
-    }
-    skip(package)
-}
-
-/// PostgreSQL with the superuser `admin`; none where it is not installed.
-pub(crate) async fn postgres() -> Result<Option<Server>> {
-    let Some(programs) = postgres_programs() else {
-        return skip("postgresql");
-    };
+/// PostgreSQL with the superuser `admin`.
+pub(crate) async fn postgres() -> Result<Server> {
+    let programs = need::POSTGRES.path();
     let place = place()?;
     let (data, password) = (place.path().join("data"), place.path().join("password"));
     fs::write(&password, PASSWORD)?;
@@ -197,12 +169,9 @@ pub(crate) async fn postgres() -> Result<Option<Server>> {
     Server::new(&programs.join("postgres"), (place, ports), &arguments).await
 }
 
-/// MariaDB with the account `admin`; none where it is not installed.
-pub(crate) async fn mariadb() -> Result<Option<Server>> {
-    let program = Path::new("/usr/sbin/mariadbd");
-    if !program.exists() {
-        return skip("mariadb-server");
-    }
+/// MariaDB with the account `admin`.
+pub(crate) async fn mariadb() -> Result<Server> {
+    let program = &need::MARIADB.path();
     let place = place()?;
     let (data, first) = (place.path().join("data"), place.path().join("first.sql"));
     let password = PASSWORD.replace('\'', "''");
@@ -234,11 +203,9 @@ pub(crate) async fn mariadb() -> Result<Option<Server>> {
     Server::new(program, (place, ports), &arguments).await
 }
 
-/// Redis with the password of `default`; none where it is not installed.
-pub(crate) async fn redis() -> Result<Option<Server>> {
-    if !has_redis()? {
-        return Ok(None);
-    }
+/// Redis with the password of `default`.
+pub(crate) async fn redis() -> Result<Server> {
+    require(&[need::REDIS]);
     let place = place()?;
     let ports = PortRange::take()?;
     let settings = place.path().join("redis.conf");
@@ -258,16 +225,6 @@ pub(crate) async fn redis() -> Result<Option<Server>> {
         &arguments,
     )
     .await
-}
-
-/// Nothing, in words; but where everything is to be tested, that is a failure.
-fn skip<T: Default>(package: &str) -> Result<T> {
-    ensure!(
-        std::env::var_os("CI").is_none(),
-        "{package} is not installed"
-    );
-    println!("SKIPPED: {package} is not installed");
-    Ok(T::default())
 }
 
 fn text(path: &Path) -> Result<String> {

@@ -7,6 +7,7 @@ use std::process::Stdio;
 use anyhow::{Context as _, Result, ensure};
 use integration::{DevProcess, PmOutput, PortRange, eventually};
 use serde_json::Value;
+use testing::need;
 use tokio::process::{Child, Command};
 
 use super::{application, read};
@@ -29,21 +30,9 @@ struct Storage {
     admin: Variables,
 }
 
-/// The server's programs; `.ci/run` installs them.
-fn programs() -> Option<PathBuf> {
-    let home = std::env::var_os("HOME")?;
-    let place = Path::new(&home).join(".cache/paasmaker/moto/bin");
-    place.join("moto_server").exists().then_some(place)
-}
-
 impl Storage {
-    /// None where it is not installed.
-    async fn start() -> Result<Option<Self>> {
-        let Some(programs) = programs() else {
-            ensure!(std::env::var_os("CI").is_none(), "moto is missing");
-            println!("SKIPPED: moto is not installed; .ci/run shows how");
-            return Ok(None);
-        };
+    async fn start() -> Result<Self> {
+        let programs = need::MOTO.path();
         let ports = PortRange::take()?;
         let port = *ports.ports().start();
         let server = Command::new(programs.join("moto_server"))
@@ -79,7 +68,7 @@ impl Storage {
         let names = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
         let names = names.map(ToOwned::to_owned);
         storage.admin.extend(names.into_iter().zip([id, secret]));
-        Ok(Some(storage))
+        Ok(storage)
     }
 
     /// Runs a client that has these variables only.
@@ -121,9 +110,7 @@ async fn variables(dev: &DevProcess, application: &str) -> Result<Variables> {
 
 #[tokio::test]
 async fn applications_have_buckets_and_keys_that_open_nothing_else() -> Result<()> {
-    let Some(storage) = Storage::start().await? else {
-        return Ok(());
-    };
+    let storage = Storage::start().await?;
     let dev = DevProcess::start().await?;
     let said = storage.offer(&dev).await?.success()?.stdout;
     assert!(said.contains("S3 at http://127.0.0.1"), "{said}");

@@ -8,13 +8,11 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::eventually;
+use testing::{Tier, rounds};
 
 use self::machine::{Machine, NEW, Victim};
 use super::writer::{Writer, query};
-use crate::full_disk::SmallDisk;
-
-/// The number of times to try every step with every victim. Without it, one step is tried.
-const ROUNDS_VARIABLE: &str = "PM_TEST_ROUNDS";
+use crate::full_disk::DataDisk;
 
 /// A step of an upgrade, and how to recognize it in the live data directory and in the copy.
 type Step = (&'static str, fn(&Path, &Path) -> bool);
@@ -42,10 +40,6 @@ fn is_tried(data: &Path) -> bool {
     is_running(data) && options.contains("autovacuum=off")
 }
 
-fn rounds() -> Option<usize> {
-    std::env::var(ROUNDS_VARIABLE).ok()?.parse().ok()
-}
-
 /// Kills an upgrade at a step. Afterwards, one of the versions serves every write. Returns true if it is the new one.
 async fn upgrade_killed(machine: &mut Machine, step: Step, victim: Victim) -> Result<bool> {
     let writer = Writer::start(&machine.url).await?;
@@ -67,24 +61,22 @@ async fn upgrade_killed(machine: &mut Machine, step: Step, victim: Victim) -> Re
 
 #[tokio::test]
 async fn upgrade_loses_no_write_whenever_it_is_killed() -> Result<()> {
-    let Some(mut machine) = Machine::start(None).await? else {
-        return Ok(());
-    };
+    let mut machine = Machine::start(None).await?;
     machine.install_new()?;
     assert!(!machine.processes_with_data()?.is_empty());
     let victims = [Victim::Agent, Victim::Sandboxes, Victim::Both];
     let all = STEPS
         .iter()
         .flat_map(|step| victims.map(|one| (*step, one)));
-    let cases = match rounds() {
-        Some(rounds) => all.collect::<Vec<_>>().repeat(rounds),
-        None => vec![(STEPS[3], Victim::Both)],
+    let cases = match Tier::current() {
+        Tier::Soak => all.collect::<Vec<_>>().repeat(rounds(1, 1, 2)),
+        Tier::Default | Tier::All => vec![(STEPS[3], Victim::Both)],
     };
 
     for (index, (step, victim)) in cases.into_iter().enumerate() {
         if upgrade_killed(&mut machine, step, victim).await? {
             let order = machine.order(true).await?;
-            if rounds().is_some() {
+            if Tier::current() == Tier::Soak {
                 let is_back: fn(&Path, &Path) -> bool = |live, copy| !STEPS[6].1(live, copy);
                 let step = [STEPS[1].1, is_back][index % 2];
                 machine.reach(order, step).await?;
@@ -103,9 +95,7 @@ async fn upgrade_loses_no_write_whenever_it_is_killed() -> Result<()> {
 
 #[tokio::test]
 async fn removed_programs_are_reported_and_the_server_is_not_stopped() -> Result<()> {
-    let Some(machine) = Machine::start(None).await? else {
-        return Ok(());
-    };
+    let machine = Machine::start(None).await?;
     let (dev, install) = (&machine.dev, format!("install postgresql-{}", machine.old));
     let started = "SELECT pg_postmaster_start_time()";
     let before = query(&machine.url, started).await.context("it runs")?;
@@ -124,7 +114,7 @@ async fn removed_programs_are_reported_and_the_server_is_not_stopped() -> Result
     let refused = machine.upgrade(&[]).await?.failure()?.stderr;
     assert!(refused.contains(&install), "{refused}");
     assert_eq!(query(&machine.url, started).await, Some(before));
-    if rounds().is_some() {
+    if Tier::current() == Tier::Soak {
         machine.move_old("removed", "programs")?;
         eventually("the warning ends", || async {
             status().await.filter(|said| !said.contains(&install))
@@ -136,22 +126,16 @@ async fn removed_programs_are_reported_and_the_server_is_not_stopped() -> Result
 }
 
 #[tokio::test]
-async fn upgrade_on_a_full_disk_leaves_the_old_server_serving() -> Result<()> {
-    let Some(rounds) = rounds() else {
-        println!("SKIPPED: upgrades on a full disk need {ROUNDS_VARIABLE}");
-        return Ok(());
-    };
-    let Some(machine) = Machine::start(Some("size=400m")).await? else {
-        return Ok(());
-    };
-    let disk: &SmallDisk = machine.disk.as_ref().context("it has a small disk")?;
+async fn soak_upgrade_on_a_full_disk_leaves_the_old_server_serving() -> Result<()> {
+    let machine = Machine::start(Some(400 << 20)).await?;
+    let disk: &DataDisk = machine.disk.as_ref().context("it has a small disk")?;
     machine.install_new()?;
     let writer = Writer::start(&machine.url).await?;
 
     fs::write(disk.ballast(), vec![0; 250 << 20])?;
     let refused = machine.upgrade(&[]).await?.failure()?.stderr;
     assert!(refused.contains("MB of disk space free"), "{refused}");
-    for step in STEPS[2..6].repeat(rounds) {
+    for step in STEPS[2..6].repeat(rounds(1, 1, 2)) {
         fs::write(disk.ballast(), "")?;
         let order = machine.order(false).await?;
         machine.reach(order, step.1).await?;

@@ -1,13 +1,12 @@
 //! A real registry on the loopback interface, and images that `buildah` builds from BusyBox.
 
 use std::fs;
-use std::net::TcpListener;
-use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Result, ensure};
 use integration::eventually;
 use tempfile::TempDir;
+use testing::{need, require};
 use tokio::process::{Child, Command};
 
 /// The user `ci` with the password `open-sesame`, hashed with bcrypt.
@@ -28,22 +27,15 @@ pub(super) struct Registry {
 }
 
 impl Registry {
-    /// Starts a registry that has `busybox:1`; none if this machine cannot run these tests.
-    pub(super) async fn start() -> Result<Option<Self>> {
-        let programs = [
-            "/usr/bin/docker-registry",
-            "/usr/bin/buildah",
-            "/bin/busybox",
-            "/usr/sbin/nft",
-        ];
-        if !nix::unistd::geteuid().is_root()
-            || !programs.iter().all(|path| Path::new(path).exists())
-        {
-            eprintln!(
-                "SKIPPED: images need root, docker-registry, buildah, busybox-static and nftables"
-            );
-            return Ok(None);
-        }
+    /// Starts a registry that has `busybox:1`.
+    pub(super) async fn start() -> Result<Self> {
+        require(&[
+            need::ROOT,
+            need::REGISTRY,
+            need::BUILDAH,
+            need::BUSYBOX,
+            need::NFTABLES,
+        ]);
         let directory = tempfile::tempdir()?;
         let (root, host) = (directory.path(), testing::reserved_address().to_string());
         let settings = format!(
@@ -70,7 +62,7 @@ impl Registry {
             _server: server,
         };
         registry.push("library/busybox:1", BASE).await?;
-        Ok(Some(registry))
+        Ok(registry)
     }
 
     /// Builds an image and pushes it. `FROM library/busybox:1` names the base.

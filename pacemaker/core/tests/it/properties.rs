@@ -11,14 +11,15 @@ use common::routing_table::Route;
 use common::time::Span;
 use pacemaker_core::command::{Act, AdoptProtocol, Command, DecideCrons, Outcome};
 use pacemaker_core::limits::ACTIONS_PER_TICK_MAX;
+use pacemaker_core::records::crons::CronDecision;
 use pacemaker_core::{Planner, State, next_deadline, plan};
 use proptest::prelude::*;
+use testing::rounds;
 
 use crate::generators::{Op, instance_type, ops, version_spec};
 use crate::machine::Machine;
 use crate::simulation::Simulation;
 use crate::world::{Behaviour, World};
-use pacemaker_core::records::crons::CronDecision;
 
 /// The longest run.
 const OPS: usize = 90;
@@ -267,7 +268,7 @@ proptest! {
 
 proptest! {
     // Each case is a world of its own, so few will do beside the simulation's seeds.
-    #![proptest_config(ProptestConfig::with_cases(8))]
+    #![proptest_config(ProptestConfig::with_cases(rounds(1, 8, 64)))]
 
     #[test]
     fn plan_of_a_converged_state_is_empty(seed in 1_000_000..u64::MAX) {

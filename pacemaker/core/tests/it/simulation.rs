@@ -5,7 +5,7 @@
 //! processes alive in one version only. Then the faults stop, and everything must come to rest as
 //! it is wanted.
 //!
-//! `SIMULATION_SEEDS` says how many worlds, `SIMULATION_FIRST_SEED` from where; with
+//! `PM_TEST_ROUNDS` says how many worlds, `SIMULATION_FIRST_SEED` from where; with
 //! `SIMULATION_TRACE=1` every command and fault is told.
 
 use std::collections::BTreeMap;
@@ -21,7 +21,10 @@ use pacemaker_core::command::{
     AbortJob, Command, DeleteApplication, DeregisterVersion, DrainNode, PromoteVersion, Restart,
     Rollback, Scale, StartVersion, StopVersion, UndrainNode,
 };
+use pacemaker_core::records::applications::{VersionGoal, VersionTarget};
+use pacemaker_core::records::instances::Exposure;
 use pacemaker_core::{State, plan};
+use testing::rounds;
 
 use crate::crons::world::cron;
 use crate::generators::{
@@ -29,11 +32,7 @@ use crate::generators::{
 };
 use crate::random::Random;
 use crate::world::{Behaviour, SETTINGS, World};
-use pacemaker_core::records::applications::{VersionGoal, VersionTarget};
-use pacemaker_core::records::instances::Exposure;
 
-/// Worlds in the gate; the nightly run sets more.
-const SEEDS: u64 = 200;
 /// Seeds that once found a fault in the core.
 const REMEMBERED_SEEDS: [u64; 5] = [4, 29, 1_072, 2_385, 6_322];
 /// How long users and faults go on.
@@ -63,11 +62,11 @@ fn no_change_by_the_platform_loses_a_request() {
 
 fn run_seeds(name: &str, run: impl Fn(u64)) {
     let first = variable("SIMULATION_FIRST_SEED").unwrap_or(0);
-    let count = variable("SIMULATION_SEEDS").unwrap_or(SEEDS);
+    let count: u64 = rounds(10, 200, 2_000);
     for seed in (first..first + count).chain(REMEMBERED_SEEDS) {
         if let Err(cause) = catch_unwind(AssertUnwindSafe(|| run(seed))) {
             println!(
-                "seed {seed} failed; again: SIMULATION_FIRST_SEED={seed} SIMULATION_SEEDS=1 cargo nextest run -p pacemaker-core {name}"
+                "seed {seed} failed; again: SIMULATION_FIRST_SEED={seed} PM_TEST_ROUNDS=1 scripts/test -p pacemaker-core {name}"
             );
             std::panic::resume_unwind(cause);
         }

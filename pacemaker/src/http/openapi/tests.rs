@@ -102,28 +102,16 @@ fn upload_and_names_are_described_as_they_are() {
 /// Clients that were written for a release must keep working.
 #[test]
 fn what_a_release_offered_is_still_offered() {
-    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/released");
-    let Ok(formats) = std::fs::read_dir(&released) else {
-        eprintln!("SKIPPED: there is no {}", released.display());
-        return;
-    };
-    let mut count = 0;
-    for format in formats {
-        let file = format.unwrap().path().join("openapi.json");
-        let Ok(text) = std::fs::read(&file) else {
-            continue;
-        };
-        let old = serde_json::from_slice(&text).unwrap();
+    for released in testing::Released::ALL {
+        let old = serde_json::from_str(&released.text("openapi.json").unwrap()).unwrap();
         let mut comparison = Comparison {
             old: &old,
             new: &DOCUMENT,
             missing: Vec::new(),
         };
         comparison.paths();
-        assert_eq!(comparison.missing, [""; 0], "offered by {}", file.display());
-        count += 1;
+        assert_eq!(comparison.missing, [""; 0], "offered by {released:?}");
     }
-    assert!(count > 0, "no openapi.json in {}", released.display());
 }
 
 /// Compares two documents, and collects what the new one lacks.

@@ -2,6 +2,8 @@
 
 use std::process::Command;
 
+use testing::{need, rounds};
+
 use super::runtime::seeded;
 use super::stories::Story;
 use super::world::Verdict;
@@ -9,8 +11,6 @@ use super::world::Verdict;
 /// Select the story and the seed.
 const STORY: &str = "PAASMAKER_SIMULATION_STORY";
 const SEED: &str = "PAASMAKER_SIMULATION_SEED";
-/// How many seeds to run of each story. If it is not set, each test has its own number.
-const SEEDS: &str = "PAASMAKER_SIMULATION_SEEDS";
 /// Prints the whole trace if it is set.
 const TRACE: &str = "PAASMAKER_SIMULATION_TRACE";
 
@@ -101,9 +101,6 @@ fn anything_at_any_time_loses_nothing() {
 
 #[test]
 fn same_seed_gives_the_same_trace() {
-    if is_skipped() {
-        return;
-    }
     for story in [Story::PowerLoss, Story::Members, Story::Mix] {
         let first = tell_in_process(story, 1).unwrap();
         let second = tell_in_process(story, 1).unwrap();
@@ -145,21 +142,8 @@ fn run(_: Story, _: u64, _: bool) -> Verdict {
     )
 }
 
-fn is_skipped() -> bool {
-    let is_skipped = cfg!(not(tokio_unstable));
-    if is_skipped {
-        eprintln!("SKIPPED: the simulation needs --cfg tokio_unstable, see .cargo/config.toml");
-    }
-    is_skipped
-}
-
-fn tell_many(story: Story, default: u64) {
-    if is_skipped() {
-        return;
-    }
-    let seeds = std::env::var(SEEDS).map_or(default, |seeds| {
-        seeds.parse().expect("the number of seeds is a number")
-    });
+fn tell_many(story: Story, seeds_in_ci: u16) {
+    let seeds: u64 = rounds(1, seeds_in_ci, 10 * seeds_in_ci);
     let failed: Vec<String> = (1..=seeds)
         .filter_map(|seed| tell_in_process(story, seed).err())
         .collect();
@@ -168,6 +152,9 @@ fn tell_many(story: Story, default: u64) {
 
 /// Returns the line with the result, or what went wrong, with the command that repeats the run.
 fn tell_in_process(story: Story, seed: u64) -> Result<String, String> {
+    if cfg!(not(tokio_unstable)) {
+        need::TOKIO_UNSTABLE.skip();
+    }
     let file = std::env::current_exe().map_err(|error| error.to_string())?;
     let output = Command::new(file)
         .args([TELLER, "--exact", "--nocapture"])

@@ -1,7 +1,7 @@
 //! The leader is killed again and again, at random moments around slots: no slot fires twice, none
 //! is lost but those that the policy says, and each record agrees with what the receiver saw.
 //!
-//! `PM_TEST_KILLS=200` is the full run (some twelve minutes); `PM_TEST_SEED` repeats its moments.
+//! The soak run takes some twelve minutes; `PM_TEST_SEED` repeats its moments.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use common::api::{CronRunState, CronRunView};
 use common::id::RunId;
 use common::time::{Span, Timestamp};
+use testing::rounds;
 
 use crate::crons::leaders::{Fleet, GRACE, RATE, assert_every_slot_has_one_record};
 use crate::crons::receiver::Call;
@@ -19,8 +20,6 @@ use crate::harness::eventually;
 const SLOW_TO_DECIDE: u64 = 10_000;
 /// The longest attempt, milliseconds of the clock: its timeout.
 const LONGEST: u64 = 50_000;
-/// Kills when nothing else is said.
-const KILLS: u64 = 6;
 /// Crons that are due in each slot, by what they do.
 const CRONS: &str = "
     {runspec: \"* * * * *\", uri: /ok?plain-1, name: plain-1, timeout: 10s}
@@ -37,7 +36,7 @@ const CRONS: &str = "
 
 #[tokio::test]
 async fn killed_leaders_fire_no_slot_twice_and_lose_none() {
-    let kills = number("PM_TEST_KILLS", KILLS);
+    let kills: u64 = rounds(2, 6, 200);
     let mut random = Random(number("PM_TEST_SEED", 0x5eed));
     let mut fleet = Fleet::with(2, CRONS).await;
     let names: Vec<String> = fleet

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -78,20 +77,4 @@ pub(crate) fn place() -> TempDir {
     let all_read = std::fs::Permissions::from_mode(0o755);
     std::fs::set_permissions(place.path(), all_read).unwrap();
     place
-}
-
-/// Where a program is; `None`, said loudly, when its package is not installed.
-pub(crate) fn find(program: &str, package: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let found = std::env::split_paths(&path)
-        .chain([Path::new("/usr/sbin").to_owned()])
-        .map(|folder| folder.join(program))
-        .find(|file| file.exists());
-    if found.is_none() {
-        // Continuous integration installs it, so that nothing is left out unseen.
-        let is_optional = std::env::var_os("CI").is_none();
-        assert!(is_optional, "{package} is not installed");
-        println!("SKIPPED: {package} is not installed");
-    }
-    found
 }

@@ -5,9 +5,10 @@
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 
+use testing::{Need, need};
 use tokio::process::Command;
 
-use crate::harness::program::{Port, Program, find, place};
+use crate::harness::program::{Port, Program, place};
 
 /// For servers that start a program for each request.
 const CGI: &str = r#"#!/bin/sh
@@ -18,16 +19,14 @@ printf 'Content-Type: text/plain\r\nContent-Length: %s\r\n\r\n%s' "${#text}" "$t
 
 /// One kind of server: how it is installed, configured and started.
 pub(super) struct ServerKind {
-    program: &'static str,
-    package: &'static str,
+    program: Need,
     /// The name of its configuration, and the text.
     configuration: (&'static str, &'static str),
     arguments: &'static str,
 }
 
 pub(super) const NGINX: ServerKind = ServerKind {
-    program: "nginx",
-    package: "nginx",
+    program: need::NGINX,
     // It passes requests on to itself, because only then it reads their bodies.
     configuration: (
         "nginx.conf",
@@ -51,8 +50,7 @@ http {
 };
 
 pub(super) const APACHE: ServerKind = ServerKind {
-    program: "apache2",
-    package: "apache2-bin",
+    program: need::APACHE,
     configuration: (
         "apache.conf",
         r#"
@@ -78,8 +76,7 @@ ScriptAliasMatch "^" PLACE/seen
 };
 
 pub(super) const LIGHTTPD: ServerKind = ServerKind {
-    program: "lighttpd",
-    package: "lighttpd",
+    program: need::LIGHTTPD,
     configuration: (
         "lighttpd.conf",
         r#"
@@ -97,8 +94,7 @@ cgi.assign = ("" => "/bin/sh")
 };
 
 pub(super) const NODE: ServerKind = ServerKind {
-    program: "node",
-    package: "nodejs",
+    program: need::NODE,
     configuration: (
         "server.js",
         r#"
@@ -116,8 +112,7 @@ require("http").createServer((request, response) => {
 };
 
 pub(super) const GUNICORN: ServerKind = ServerKind {
-    program: "gunicorn",
-    package: "gunicorn",
+    program: need::GUNICORN,
     configuration: (
         "application.py",
         r#"
@@ -134,9 +129,9 @@ def application(environ, start):
 };
 
 impl ServerKind {
-    /// Starts the server on a free port; `None` when it is not installed.
-    pub(super) async fn start(&self) -> Option<Program> {
-        let program = find(self.program, self.package)?;
+    /// Starts the server on a free port.
+    pub(super) async fn start(&self) -> Program {
+        let program = self.program.path();
         let (place, port) = (place(), Port::reserve());
         let path = place.path().to_str().unwrap().to_owned();
         let number = port.address.port().to_string();
@@ -149,6 +144,6 @@ impl ServerKind {
 
         let mut command = Command::new(program);
         command.args(fill(self.arguments).split(' '));
-        Some(Program::start(&mut command, port, place).await)
+        Program::start(&mut command, port, place).await
     }
 }

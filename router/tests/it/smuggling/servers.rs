@@ -52,9 +52,7 @@ async fn gunicorn_reads_requests_as_the_router_does() {
 }
 
 async fn check(kind: &ServerKind) {
-    let Some(server) = kind.start().await else {
-        return;
-    };
+    let server = kind.start().await;
     let (listener, talks) = listen_in(server.address).await;
     let world = World::start_with(|config| config.workers = 1).await;
     let route = route(&[(1, listener.address)]);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use reqwest::StatusCode;
 use reqwest::header::LOCATION;
 use serde_json::Value;
+use testing::need;
 
 use super::{PATIENCE, Site};
 
@@ -27,21 +28,8 @@ echo json_encode([
 ]);
 "#;
 
-/// The program that Debian names with its version; none where it is not installed.
-fn manager() -> Option<PathBuf> {
-    let programs = fs::read_dir("/usr/sbin").unwrap();
-    let mut programs = programs.map(|entry| entry.unwrap().path());
-    let found = programs.find(|path| path.to_string_lossy().contains("/php-fpm"));
-    if found.is_none() {
-        // Continuous integration installs it, so that nothing is left out unseen.
-        assert!(std::env::var_os("CI").is_none(), "apt-get install php-fpm");
-        eprintln!("SKIPPED: the pages need php-fpm: apt-get install php-fpm");
-    }
-    found
-}
-
-async fn site() -> Option<Site> {
-    let manager = manager()?;
+async fn site() -> Site {
+    let manager = need::PHP_FPM.path();
     let project = tempfile::tempdir().unwrap();
     let public = project.path().join("public");
     fs::create_dir(&public).unwrap();
@@ -66,7 +54,7 @@ async fn site() -> Option<Site> {
         php: Some(manager),
         mounts: Vec::new(),
     };
-    Some(Site::serve(project, site).await)
+    Site::serve(project, site).await
 }
 
 /// Leaves no process behind.
@@ -84,9 +72,7 @@ async fn json(site: &Site, request: reqwest::RequestBuilder) -> Value {
 
 #[tokio::test]
 async fn pages_learn_what_a_web_server_tells() {
-    let Some(site) = site().await else {
-        return;
-    };
+    let site = site().await;
     let url = |path: &str| format!("http://{}{path}", site.address);
 
     let request = site.client.post(url("/shop/7?a=b%20c"));
@@ -139,9 +125,7 @@ async fn pages_learn_what_a_web_server_tells() {
 
 #[tokio::test]
 async fn uploads_arrive_whole_with_a_length_or_in_chunks() {
-    let Some(site) = site().await else {
-        return;
-    };
+    let site = site().await;
     let url = format!("http://{}/upload", site.address);
     let part = "x".repeat(9 << 20);
     let form = format!(
@@ -169,9 +153,7 @@ async fn uploads_arrive_whole_with_a_length_or_in_chunks() {
 
 #[tokio::test]
 async fn answers_are_passed_on_as_they_come() {
-    let Some(site) = site().await else {
-        return;
-    };
+    let site = site().await;
 
     let mut answer = site.get("/slow").await;
     let first = tokio::time::timeout(PATIENCE, answer.chunk())
@@ -214,9 +196,7 @@ async fn rules_lead_to_pages_and_never_to_their_source() {
     let left = std::env::temp_dir().join(format!("php-fpm-{}", std::process::id()));
     fs::create_dir(&left).unwrap();
     fs::write(left.join("php.sock"), "").unwrap();
-    let Some(manager) = manager() else {
-        return;
-    };
+    let manager = need::PHP_FPM.path();
     let (project, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let at = |name: &str| project.path().join(name);
     fs::write(at("api.php"), "<?php echo 'made ', 1 + 1;").unwrap();

@@ -11,9 +11,7 @@ const PASSWORD: &str = "sésame: ouvre-toi";
 
 #[tokio::test]
 async fn only_known_visitors_pass_each_router_even_without_pacemakers() -> Result<()> {
-    let Some(mut shop) = Shop::start().await? else {
-        return Ok(());
-    };
+    let mut shop = Shop::start().await?;
     shop.cluster
         .deploy(&application("shop", &[("http", json!({"name": "web"}))])?)
         .await?;
@@ -58,9 +56,7 @@ async fn only_known_visitors_pass_each_router_even_without_pacemakers() -> Resul
 #[tokio::test]
 async fn neither_an_older_release_nor_a_published_copy_is_a_way_around_access_rules() -> Result<()>
 {
-    let Some(shop) = Shop::start().await? else {
-        return Ok(());
-    };
+    let shop = Shop::start().await?;
     let mut web = application("shop", &[("http", json!({"name": "web"}))])?;
     shop.cluster.deploy(&web).await?;
     let host = shop.cluster.host("shop");

@@ -11,9 +11,7 @@ use super::{ROUTERS, Shop, application, header, status};
 
 #[tokio::test]
 async fn rules_of_commands_apply_at_each_router_and_survive_a_rollback() -> Result<()> {
-    let Some(shop) = Shop::start().await? else {
-        return Ok(());
-    };
+    let shop = Shop::start().await?;
     let mut web = application("shop", &[("http", json!({"name": "web"}))])?;
     shop.cluster.deploy(&web).await?;
     shop.cluster

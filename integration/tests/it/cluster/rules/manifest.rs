@@ -7,6 +7,7 @@ use flate2::write::GzDecoder;
 use futures_util::future::select;
 use integration::{Connection, TestApp, patience};
 use serde_json::json;
+use testing::{need, require};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::process::Command;
@@ -45,9 +46,8 @@ fn shop_with_rules() -> Result<TestApp> {
 
 #[tokio::test]
 async fn rules_of_the_manifest_apply_at_each_router() -> Result<()> {
-    let Some(shop) = Shop::start().await? else {
-        return Ok(());
-    };
+    require(&[need::NODE]);
+    let shop = Shop::start().await?;
     shop.cluster.deploy(&shop_with_rules()?).await?;
 
     path_needs_the_consent_of_another_application(&shop).await?;

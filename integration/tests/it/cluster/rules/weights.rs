@@ -9,9 +9,7 @@ use super::{ROUTERS, Shop, application, cookie, seen, status};
 
 #[tokio::test]
 async fn a_release_gets_its_share_of_the_visitors_unless_it_is_worse() -> Result<()> {
-    let Some(shop) = Shop::start().await? else {
-        return Ok(());
-    };
+    let shop = Shop::start().await?;
     let mut web = application(
         "shop",
         &[("http", json!({"name": "web", "env": {"RELEASE": "old"}}))],

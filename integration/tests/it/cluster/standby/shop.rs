@@ -11,10 +11,11 @@ use common::api::standby::StandbyView;
 use heart::shim::BootTime;
 use integration::{NamespaceCluster, TestApp, eventually, lasts};
 use serde_json::json;
+use testing::{need, require};
 
 use super::history::History;
 use crate::cluster::THREE;
-use crate::databases::{POSTGRES, servers};
+use crate::databases::POSTGRES;
 
 /// Room for two copies of a PostgreSQL with its log.
 const MEBIBYTES: u64 = 1_536;
@@ -50,13 +51,9 @@ pub(super) fn now() -> u64 {
 
 impl Shop {
     /// Deploys an instance on each machine. None if the test cannot run here.
-    pub(super) async fn start(has_standby: bool) -> Result<Option<Self>> {
-        if !servers::has_postgres()? {
-            return Ok(None);
-        }
-        let Some(cluster) = NamespaceCluster::start_lifelike(&THREE, 0, MEBIBYTES).await? else {
-            return Ok(None);
-        };
+    pub(super) async fn start(has_standby: bool) -> Result<Self> {
+        require(&[need::POSTGRES]);
+        let cluster = NamespaceCluster::start_lifelike(&THREE, 0, MEBIBYTES).await?;
         let history = cluster.shared().join("history");
         fs::create_dir(&history)?;
         fs::set_permissions(&history, Permissions::from_mode(0o777))?;
@@ -81,7 +78,7 @@ impl Shop {
             faults: Vec::new(),
         };
         shop.counts().await?;
-        Ok(Some(shop))
+        Ok(shop)
     }
 
     /// Runs `pm`, and returns its output if it succeeds.

@@ -11,19 +11,18 @@ use common::api::upgrades::{UPGRADE, UpgradeRequest};
 use common::id::ServiceName;
 use integration::{DevOptions, DevProcess, PmOutput, eventually};
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::{Pid, geteuid};
+use nix::unistd::Pid;
 use tempfile::TempDir;
+use testing::{need, require};
 
 use crate::databases::managed::url;
 use crate::databases::writer::query;
-use crate::databases::{POSTGRES, application, servers};
-use crate::full_disk::SmallDisk;
+use crate::databases::{POSTGRES, application};
+use crate::full_disk::DataDisk;
 use crate::support::deploy;
 
 /// The newer major version.
 pub(super) const NEW: &str = "17";
-/// The directory in which `.ci/run` installs it. Sandboxes can see this directory, but hearts do not search it.
-const NEW_PROGRAMS: &str = "/opt/paasmaker-tests/postgresql-17";
 /// Has an index whose order depends on ICU, an extension, and a large object.
 const CONTENT: &str = "CREATE EXTENSION citext; CREATE TABLE words (word text PRIMARY KEY, other citext); \
     INSERT INTO words VALUES ('Zebra'), ('apple'), ('Österreich'); SELECT lo_from_bytea(42, 'picture')";
@@ -43,7 +42,7 @@ pub(super) enum Victim {
 /// A cluster with the application `shop`, whose database `db` has Debian's version.
 pub(super) struct Machine {
     pub(super) dev: DevProcess,
-    pub(super) disk: Option<SmallDisk>,
+    pub(super) disk: Option<DataDisk>,
     pub(super) url: String,
     /// Debian's major version.
     pub(super) old: String,
@@ -54,19 +53,17 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    /// None if the test cannot run here. With a size, the server has a disk of its own.
-    pub(super) async fn start(disk: Option<&str>) -> Result<Option<Self>> {
-        let old = servers::postgres_programs();
+    /// With a size, the server has a disk of its own.
+    pub(super) async fn start(disk: Option<usize>) -> Result<Self> {
+        require(&[need::ROOT, need::POSTGRES_17]);
+        let old = need::POSTGRES.path();
         let old = old
-            .as_deref()
-            .and_then(Path::parent)
-            .and_then(Path::file_name);
-        let old = old.and_then(|old| old.to_str()).filter(|old| *old < NEW);
-        let can_run = Path::new(NEW_PROGRAMS).exists() && geteuid().is_root();
-        let Some(old) = old.filter(|_| can_run) else {
-            println!("SKIPPED: upgrades need root, {NEW_PROGRAMS}, and an older PostgreSQL");
-            return Ok(None);
-        };
+            .parent()
+            .and_then(Path::file_name)
+            .and_then(|old| old.to_str());
+        let old = old
+            .filter(|old| *old < NEW)
+            .unwrap_or_else(|| need::POSTGRES_17.skip());
         let place = tempfile::tempdir()?;
         let programs = place.path().join("programs");
         let mut copy = Command::new("cp");
@@ -82,7 +79,7 @@ impl Machine {
         if let Some(size) = disk {
             dev.end_by(Signal::SIGTERM).await?;
             fs::create_dir_all(&all_data)?;
-            small = SmallDisk::replace(&all_data, size)?;
+            small = Some(DataDisk::replace(&all_data, size)?);
             dev.spawn()?;
             dev.ready().await?;
         }
@@ -90,19 +87,19 @@ impl Machine {
         let url = url(&dev, "DATABASE_URL").await?;
         query(&url, CONTENT).await.context("it takes the content")?;
         let server = dev.application("db.shop").await?.id;
-        Ok(Some(Self {
+        Ok(Self {
             data: all_data.join(format!("{server}/data")),
             disk: small,
             old: old.to_owned(),
             dev,
             url,
             place,
-        }))
+        })
     }
 
     pub(super) fn install_new(&self) -> Result<()> {
         let link = self.place.path().join("programs").join(NEW);
-        Ok(symlink(NEW_PROGRAMS, link)?)
+        Ok(symlink(need::POSTGRES_17.path(), link)?)
     }
 
     /// Moves the old programs out of `programs`, or back.

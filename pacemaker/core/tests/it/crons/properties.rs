@@ -9,11 +9,12 @@ use common::time::{Span, Timestamp};
 use pacemaker_core::command::{
     Command, DecideCrons, PromoteVersion, ResumeCron, Rollback, StartCronRun, SuspendCron,
 };
-use proptest::prelude::*;
-
-use super::world::{CronWorld, DAY, HOUR, MINUTE, SECOND, cron, key, with_crons};
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::crons::CronDecision;
+use proptest::prelude::*;
+use testing::rounds;
+
+use super::world::{CronWorld, DAY, HOUR, MINUTE, SECOND, cron, key, with_crons};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 const RUNSPECS: [&str; 6] = [
@@ -290,7 +291,7 @@ fn perform_and_lead_on(world: &mut CronWorld, op: &Op) {
 const STALL_MAX: u32 = 30;
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(rounds(8, 64, 512)))]
 
     #[test]
     fn cron_slot_fires_at_most_once(ops in ops(), seed in any::<u64>()) {

@@ -9,6 +9,7 @@ use pacemaker_core::action::Action;
 use pacemaker_core::command::{Command, DrainNode};
 use pacemaker_core::plan;
 use proptest::prelude::*;
+use testing::rounds;
 
 use crate::generators::{exclusive_type, version_spec};
 use crate::world::{SETTINGS, STEP, World};
@@ -93,7 +94,7 @@ fn e5_clock_that_is_set_starts_no_second_exclusive_instance() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(rounds(8, 48, 384)))]
 
     /// Whatever the grace, the mail, the commits and the elections: never two, and in bounded time.
     #[test]

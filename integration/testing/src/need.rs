@@ -1,0 +1,191 @@
+//! Everything that tests may need beyond what the README names. `scripts/install-test-tools` installs it.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fs};
+
+use crate::skip::Need;
+
+const INSTALL: &str = "scripts/install-test-tools";
+
+/// Declares programs, each with its Debian package.
+macro_rules! programs {
+    ($($need:ident: $program:literal from $package:literal,)*) => {$(
+        #[doc = concat!("The program `", $program, "`.")]
+        pub const $need: Need = new($program, concat!("apt-get install ", $package), || program($program));
+    )*};
+}
+
+programs! {
+    APACHE: "apache2" from "apache2-bin",
+    APT: "apt-get" from "apt",
+    BUILDAH: "buildah" from "buildah",
+    BUSYBOX: "busybox" from "busybox-static",
+    CERTUTIL: "certutil" from "libnss3-tools",
+    CHROMIUM: "chromium" from "chromium",
+    CURL: "curl" from "curl",
+    DEBOOTSTRAP: "debootstrap" from "debootstrap",
+    DPKG: "dpkg-deb" from "dpkg",
+    EXT4: "mkfs.ext4" from "e2fsprogs",
+    GIT_LFS: "git-lfs" from "git-lfs",
+    GUNICORN: "gunicorn" from "gunicorn",
+    H2LOAD: "h2load" from "nghttp2-client",
+    HAPROXY: "haproxy" from "haproxy",
+    IPROUTE: "tc" from "iproute2",
+    KDIG: "kdig" from "knot-dnsutils",
+    KNOT: "knotd" from "knot",
+    LIGHTTPD: "lighttpd" from "lighttpd",
+    MAN: "man" from "man-db",
+    MARIADB: "mariadbd" from "mariadb-server",
+    MERCURIAL: "hg" from "mercurial",
+    NFTABLES: "nft" from "nftables",
+    NGINX: "nginx" from "nginx",
+    NODE: "node" from "nodejs",
+    NPM: "npm" from "npm",
+    NSPAWN: "systemd-nspawn" from "systemd-container",
+    OATHTOOL: "oathtool" from "oathtool",
+    PEBBLE: "pebble" from "pebble",
+    PROMETHEUS: "prometheus" from "prometheus",
+    REDIS: "redis-server" from "redis-server",
+    REGISTRY: "docker-registry" from "docker-registry",
+    SLOWHTTPTEST: "slowhttptest" from "slowhttptest",
+    SSH: "ssh" from "openssh-client",
+    SSHD: "sshd" from "openssh-server",
+    USER_MODE_LINUX: "linux.uml" from "user-mode-linux",
+    XFS: "mkfs.xfs" from "xfsprogs",
+}
+
+/// The rights to mount file systems and create networks, which root lacks in most containers.
+pub const ROOT: Need = new(
+    "root",
+    "run the tests as root, in a container with `--privileged`",
+    || succeeds("unshare", &["--mount", "--net", "true"]),
+);
+/// The device that turns files into disks.
+pub const LOOP_DEVICES: Need = new("loop devices", "modprobe loop", || {
+    existing("/dev/loop-control")
+});
+/// The directory with the programs of the system's newest PostgreSQL.
+pub const POSTGRES: Need = new("PostgreSQL", "apt-get install postgresql", || {
+    let programs = entries("/usr/lib/postgresql").map(|version| version.join("bin"));
+    programs.filter(|path| path.join("postgres").exists()).max()
+});
+/// The installation to which tests upgrade the system's PostgreSQL.
+pub const POSTGRES_17: Need = new("PostgreSQL 17 and an older one", INSTALL, || {
+    existing("/opt/paasmaker-tests/postgresql-17")
+});
+/// The program, whose name has its version.
+pub const PHP_FPM: Need = new("php-fpm", "apt-get install php-fpm", || {
+    entries("/usr/sbin").find(|path| path.to_string_lossy().contains("/php-fpm"))
+});
+/// Python's virtual environments.
+pub const VENV: Need = new("Python's venv", "apt-get install python3-venv", || {
+    succeeds("python3", &["-c", "import ensurepip"])
+});
+/// A mail server, for the system's Python.
+pub const AIOSMTPD: Need = new("aiosmtpd", "apt-get install python3-aiosmtpd", || {
+    succeeds("/usr/bin/python3", &["-c", "import aiosmtpd"])
+});
+/// The system's time zones.
+pub const TIME_ZONES: Need = new("time zones", "apt-get install tzdata", || {
+    existing("/usr/share/zoneinfo/Europe/Berlin")
+});
+/// The root file system of an empty server.
+pub const DEBIAN_SERVER: Need = new("an empty Debian server", INSTALL, || {
+    cached("debian-server")
+});
+/// The programs of a server with buckets, accounts and DNS zones.
+pub const MOTO: Need = new("moto", INSTALL, || cached("moto/bin"));
+/// The program that writes a client from the API's document.
+pub const CLIENT_GENERATOR: Need = new("openapi-python-client", INSTALL, || {
+    cached("openapi-python-client/bin/openapi-python-client")
+});
+/// The directory with the packages of an identity provider.
+pub const OIDC_PROVIDER: Need = new("oidc-provider", INSTALL, || cached("oidc-provider"));
+/// The directory with the packages that drive a browser.
+pub const PLAYWRIGHT: Need = new("Playwright", INSTALL, || cached("playwright"));
+/// The directory with the programs of released versions, which are too large for the repository.
+pub const RELEASED_PROGRAMS: Need = new(
+    "the released programs",
+    "set PM_TEST_RELEASED_PROGRAMS (docs/testing.md)",
+    || existing(env::var_os("PM_TEST_RELEASED_PROGRAMS")?),
+);
+
+/// Sandboxes, as a running heart reports them.
+pub const SANDBOXES: Need = observed(
+    "sandboxes",
+    "run the tests as root, or allow user namespaces",
+);
+/// Control groups, as a running heart reports them.
+pub const CONTROL_GROUPS: Need = observed("control groups", ROOT.remedy);
+/// A system that lacks the package which a test installs for an application.
+pub const NO_FIGLET: Need = observed("a system without figlet", "apt-get remove figlet");
+/// The flag without which a seed does not determine a simulation.
+pub const TOKIO_UNSTABLE: Need = observed("the flags of .cargo/config.toml", "unset RUSTFLAGS");
+
+/// Project quotas. CI may skip these tests, because they also run in user-mode Linux, whose disk has quotas.
+pub const QUOTAS: Need = Need {
+    is_optional: true,
+    ..observed(
+        "disk quotas",
+        "mount TMPDIR with `prjquota`; `--all` also runs these tests in user-mode Linux",
+    )
+};
+/// A processor on which Debian's user-mode Linux boots. CI may skip these tests, because it cannot choose one.
+pub const KNOWN_PROCESSOR: Need = Need {
+    is_optional: true,
+    ..observed(
+        "a processor that user-mode Linux supports",
+        "install a newer user-mode-linux",
+    )
+};
+
+const fn new(name: &'static str, remedy: &'static str, find: fn() -> Option<PathBuf>) -> Need {
+    Need {
+        name,
+        remedy,
+        find,
+        is_optional: false,
+    }
+}
+
+/// A need that only the test itself can check, which then calls [`Need::skip`].
+const fn observed(name: &'static str, remedy: &'static str) -> Need {
+    new(name, remedy, || None)
+}
+
+/// Finds a program of the system. Sandboxes would not see one in a home directory.
+fn program(name: &str) -> Option<PathBuf> {
+    let directories = [
+        "/usr/local/sbin",
+        "/usr/local/bin",
+        "/usr/sbin",
+        "/usr/bin",
+        "/sbin",
+        "/bin",
+    ];
+    directories
+        .iter()
+        .find_map(|directory| existing(Path::new(directory).join(name)))
+}
+
+fn succeeds(program: &str, arguments: &[&str]) -> Option<PathBuf> {
+    let output = Command::new(program).args(arguments).output().ok()?;
+    output.status.success().then(|| program.into())
+}
+
+fn cached(path: &str) -> Option<PathBuf> {
+    existing(env::home_dir()?.join(".cache/paasmaker").join(path))
+}
+
+fn existing(path: impl Into<PathBuf>) -> Option<PathBuf> {
+    Some(path.into()).filter(|path| path.exists())
+}
+
+fn entries(directory: &str) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path())
+}

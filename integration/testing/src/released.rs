@@ -1,0 +1,79 @@
+//! The interfaces, data directories and programs of released versions; see `integration/released/README.md`.
+
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::need;
+
+/// A released version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Released {
+    /// Its protocol version, which also names its folder.
+    pub protocol: u32,
+}
+
+impl Released {
+    /// A version without managed servers, settings and users.
+    pub const FIRST: Self = Self { protocol: 1 };
+    /// A version with them.
+    pub const SECOND: Self = Self { protocol: 2 };
+    /// A version with kept files, images and rules at the router.
+    pub const THIRD: Self = Self { protocol: 3 };
+    /// All of them, the oldest first.
+    pub const ALL: [Self; 3] = [Self::FIRST, Self::SECOND, Self::THIRD];
+
+    fn file(self, name: &str) -> String {
+        format!(
+            "{}/../released/format-{}/{name}",
+            env!("CARGO_MANIFEST_DIR"),
+            self.protocol
+        )
+    }
+
+    /// An interface as text.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    pub fn text(self, name: &str) -> io::Result<String> {
+        fs::read_to_string(self.file(name))
+    }
+
+    /// Unpacks the version's program into a directory, which needs [`need::RELEASED_PROGRAMS`].
+    ///
+    /// # Errors
+    /// If it cannot be unpacked.
+    pub fn program(self, directory: &Path) -> io::Result<PathBuf> {
+        let packed = need::RELEASED_PROGRAMS
+            .path()
+            .join(format!("format-{}/pm.xz", self.protocol));
+        let program = directory.join(format!("pm-of-release-{}", self.protocol));
+        run(Command::new("xz")
+            .arg("-dc")
+            .arg(packed)
+            .stdout(File::create(&program)?))?;
+        fs::set_permissions(&program, Permissions::from_mode(0o755))?;
+        Ok(program)
+    }
+
+    /// Unpacks a data directory (`dev`, `agent`) as `data` into a directory.
+    ///
+    /// # Errors
+    /// If it cannot be unpacked.
+    pub fn data(self, kind: &str, directory: &Path) -> io::Result<()> {
+        let packed = self.file(&format!("{kind}.tar.xz"));
+        run(Command::new("tar")
+            .args(["-xJf", &packed, "-C"])
+            .arg(directory))
+    }
+}
+
+fn run(command: &mut Command) -> io::Result<()> {
+    let status = command.status()?;
+    if !status.success() {
+        return Err(io::Error::other(format!("{command:?} failed: {status}")));
+    }
+    Ok(())
+}
