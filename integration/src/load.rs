@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use tokio::task::JoinSet;
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::http::Connection;
@@ -15,8 +16,8 @@ use crate::patience::eventually;
 
 /// How long an answer may take before the request counts as failed.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
-/// The time between two new connections, so that closed ones do not use up the ports.
-const RECONNECT_INTERVAL: Duration = Duration::from_millis(5);
+/// The time between two requests of a load. Unpaced, it would starve the failure detectors of other tests.
+const INTERVAL: Duration = Duration::from_millis(10);
 /// How many failures are recorded in full.
 const FAILURES_KEPT: usize = 20;
 
@@ -25,12 +26,13 @@ const FAILURES_KEPT: usize = 20;
 pub struct Load {
     shared: Arc<Shared>,
     connections: JoinSet<()>,
-    stop: CancellationToken,
 }
 
 #[derive(Debug, Default)]
 struct Shared {
     reconnects: bool,
+    is_unpaced: bool,
+    stop: CancellationToken,
     answered: AtomicU64,
     tally: Mutex<Tally>,
 }
@@ -49,13 +51,23 @@ pub struct Tally {
 }
 
 impl Load {
-    /// Sends GET `/` for `host` on this many connections, each as fast as it is answered.
+    /// Sends GET `/` for `host` a hundred times per second, spread over this many connections.
     #[must_use]
     pub fn start(router: SocketAddr, host: &str, connections: usize) -> Self {
         Self::start_with(Shared::default(), router, host, connections)
     }
 
-    /// The same with a new connection for each request, at most every few milliseconds.
+    /// The same as fast as it is answered, so that every connection has a request in flight at any moment.
+    #[must_use]
+    pub fn start_unpaced(router: SocketAddr, host: &str, connections: usize) -> Self {
+        let shared = Shared {
+            is_unpaced: true,
+            ..Shared::default()
+        };
+        Self::start_with(shared, router, host, connections)
+    }
+
+    /// Like [`start`](Self::start), with a new connection for each request.
     #[must_use]
     pub fn start_without_keep_alive(router: SocketAddr, host: &str) -> Self {
         let shared = Shared {
@@ -67,15 +79,16 @@ impl Load {
 
     fn start_with(shared: Shared, router: SocketAddr, host: &str, connections: usize) -> Self {
         let shared = Arc::new(shared);
-        let stop = CancellationToken::new();
         let mut tasks = JoinSet::new();
-        for _ in 0..connections {
-            tasks.spawn(one(router, host.to_owned(), shared.clone(), stop.clone()));
+        let connections = u32::try_from(connections).unwrap_or(u32::MAX);
+        for index in 0..connections {
+            let mut pace = interval_at(Instant::now() + INTERVAL * index, INTERVAL * connections);
+            pace.set_missed_tick_behavior(MissedTickBehavior::Skip);
+            tasks.spawn(one(router, host.to_owned(), shared.clone(), pace));
         }
         Self {
             shared,
             connections: tasks,
-            stop,
         }
     }
 
@@ -99,7 +112,7 @@ impl Load {
 
     /// Finishes the requests in progress, and returns the results.
     pub async fn stop(mut self) -> Tally {
-        self.stop.cancel();
+        self.shared.stop.cancel();
         while self.connections.join_next().await.is_some() {}
         let mut tally = self
             .shared
@@ -128,11 +141,10 @@ impl Tally {
     }
 }
 
-async fn one(router: SocketAddr, host: String, shared: Arc<Shared>, stop: CancellationToken) {
+async fn one(router: SocketAddr, host: String, shared: Arc<Shared>, mut pace: Interval) {
     let mut connection: Option<Connection> = None;
-    let mut pace = tokio::time::interval(RECONNECT_INTERVAL);
-    while !stop.is_cancelled() {
-        if shared.reconnects {
+    while !shared.stop.is_cancelled() {
+        if !shared.is_unpaced {
             pace.tick().await;
         }
         let request = async {

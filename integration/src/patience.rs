@@ -9,8 +9,10 @@ pub const PATIENCE_VARIABLE: &str = "PM_TEST_PATIENCE";
 
 /// The default, which is far longer than anything should take on two busy cores.
 const DEFAULT_PATIENCE: Duration = Duration::from_secs(60);
-/// The time between two checks.
-const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+/// The shortest delay between two checks.
+const DELAY_MIN: Duration = Duration::from_millis(10);
+/// The longest. Many checks run `pm`, and would take a whole core without a delay.
+const DELAY_MAX: Duration = Duration::from_millis(400);
 
 /// How long tests wait.
 #[must_use]
@@ -36,15 +38,17 @@ pub async fn eventually<T, Looking: Future<Output = Option<T>>>(
     level: &str,
     mut look: impl FnMut() -> Looking,
 ) -> Result<T> {
-    let deadline = tokio::time::Instant::now() + patience();
-    let mut interval = tokio::time::interval(LOOK_INTERVAL);
+    let start = tokio::time::Instant::now();
     loop {
+        let check = tokio::time::Instant::now();
         if let Some(seen) = look().await {
             return Ok(seen);
         }
-        if tokio::time::Instant::now() > deadline {
+        if start.elapsed() > patience() {
             bail!("not within {} s: {level}", patience().as_secs());
         }
-        interval.tick().await;
+        // Expensive checks become rare in a long wait, which makes it at most a fifth longer.
+        let delay = (check.elapsed() * 10).min(start.elapsed() / 5);
+        lasts(delay.clamp(DELAY_MIN, DELAY_MAX)).await;
     }
 }

@@ -268,7 +268,11 @@ impl Machine {
     /// Replaces the machine's `pm`, as a package manager does.
     pub(super) fn install(&mut self, program: &Path) -> Result<()> {
         let (new, place) = (self.directory.join("pm.new"), self.directory.join("pm"));
-        std::fs::copy(program, &new).context("copying pm to a machine")?;
+        // A link saves writing hundreds of megabytes, but cannot cross file systems.
+        host::remove_if_present(&new)?;
+        std::fs::hard_link(program, &new)
+            .or_else(|_| std::fs::copy(program, &new).map(drop))
+            .context("copying pm to a machine")?;
         std::fs::rename(&new, &place).context("installing pm on a machine")?;
         self.program = Some(place);
         Ok(())

@@ -80,6 +80,7 @@ const EDGES: &[(&str, &[&str])] = &[
         &[
             "common",
             "heart",
+            "host",
             "pacemaker",
             "pacemaker-client",
             "router",

@@ -261,7 +261,10 @@ async fn the_released_program_is_upgraded_without_losing_a_request() -> Result<(
 
     for _ in 0..rounds(0, 0, 4) {
         servers.run("echo newer >>bin/pm").await?;
-        upgrade_under(&servers, |router, host| Load::start(router, host, 4)).await?;
+        upgrade_under(&servers, |router, host| {
+            Load::start_unpaced(router, host, 4)
+        })
+        .await?;
     }
 
     ensure_contains(&servers.run("pm up --add four").await?, &["4 machines"])?;

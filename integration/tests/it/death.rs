@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use common::id::NodeId;
 use common::instance::InstanceState;
-use integration::{Connection, DevProcess, TestApp, eventually};
+use integration::{Connection, DevProcess, Load, TestApp, eventually};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use pacemaker_client::Client;
@@ -162,7 +162,7 @@ async fn a_killed_instance_is_restarted_and_no_client_sees_it() -> Result<()> {
     let mut application = TestApp::server("pair", "body")?;
     application.set("/instances/0/quantity", 2.into())?;
     deploy(&dev, &application).await?;
-    let load = dev.load(&DevProcess::host("pair"), 4)?;
+    let load = Load::start_unpaced(dev.router()?, &DevProcess::host("pair"), 4);
     load.wait_for(200).await?;
     let before = pids(&dev, "pair").await?;
 
@@ -192,7 +192,7 @@ async fn a_crash_loop_backs_off_beside_a_good_application() -> Result<()> {
     let variables = serde_json::json!({ "CRASH_FILE": crash });
     loop_application.set("/instances/0/env", variables)?;
     deploy(&dev, &loop_application).await?;
-    let load = dev.load(&DevProcess::host("good"), 2)?;
+    let load = Load::start_unpaced(dev.router()?, &DevProcess::host("good"), 2);
     load.wait_for(500).await?;
 
     std::fs::write(&crash, "")?;

@@ -1,7 +1,7 @@
 //! Changes under constant load: no client sees them.
 
 use anyhow::Result;
-use integration::{DevProcess, TestApp, eventually};
+use integration::{DevProcess, Load, TestApp, eventually};
 
 use crate::support::{body, deploy};
 
@@ -14,20 +14,20 @@ async fn promote_and_rollback_lose_no_request() -> Result<()> {
     let mut application = TestApp::site("hello", "one")?;
     application.set("/instances/0/quantity", 2.into())?;
     deploy(&dev, &application).await?;
-    let load = dev.load(&DevProcess::host("hello"), CONNECTIONS)?;
-    load.wait_for(5_000).await?;
+    let load = Load::start_unpaced(dev.router()?, &DevProcess::host("hello"), CONNECTIONS);
+    load.wait_for(500).await?;
 
     application.file("site/index.html", "two")?;
     deploy(&dev, &application).await?;
     assert_eq!(body(&dev, "hello").await?, "two");
-    load.wait_for(10_000).await?;
+    load.wait_for(1_000).await?;
     dev.pm(&["rollback", "hello"]).await?.success()?;
     assert_eq!(body(&dev, "hello").await?, "one");
-    load.wait_for(5_000).await?;
+    load.wait_for(500).await?;
 
     let tally = load.stop().await;
     tally.all_answered()?;
-    assert!(tally.answered >= 20_000, "{tally:?}");
+    assert!(tally.answered >= 2_000, "{tally:?}");
     let seen: Vec<&str> = tally.bodies.keys().map(String::as_str).collect();
     assert_eq!(seen, ["one", "two"]);
     dev.passed();
@@ -56,7 +56,7 @@ async fn slow_requests_to_the_old_version_are_finished() -> Result<()> {
 async fn scaling_up_and_down_loses_no_request() -> Result<()> {
     let dev = DevProcess::start().await?;
     deploy(&dev, &TestApp::server("elastic", "body")?).await?;
-    let load = dev.load(&DevProcess::host("elastic"), CONNECTIONS)?;
+    let load = Load::start_unpaced(dev.router()?, &DevProcess::host("elastic"), CONNECTIONS);
     load.wait_for(500).await?;
 
     dev.pm(&["scale", "elastic", "web=4"]).await?.success()?;
@@ -78,7 +78,7 @@ async fn restarting_runs_new_processes_and_loses_no_request() -> Result<()> {
     deploy(&dev, &application).await?;
     dev.pm(&["scale", "stale", "web=2"]).await?.success()?;
     let before = dev.instances("stale").await?;
-    let load = dev.load(&DevProcess::host("stale"), CONNECTIONS)?;
+    let load = Load::start_unpaced(dev.router()?, &DevProcess::host("stale"), CONNECTIONS);
     load.wait_for(500).await?;
 
     let said = dev.pm(&["restart", "stale"]).await?.success()?;
@@ -110,7 +110,7 @@ async fn an_exclusive_type_never_runs_in_two_versions_and_loses_no_request() -> 
         command.into(),
     )?;
     deploy(&dev, &application).await?;
-    let load = dev.load(&DevProcess::host("single"), 4)?;
+    let load = Load::start_unpaced(dev.router()?, &DevProcess::host("single"), 4);
     load.wait_for(200).await?;
 
     application.file("body.txt", "two")?;

@@ -181,6 +181,8 @@ pub(crate) async fn eventually<T, Looking: Future<Output = Option<T>>>(
             tokio::time::Instant::now() < deadline,
             "not in time: {level}"
         );
+        // A slow check must not be followed by the next one immediately.
+        interval.reset();
         interval.tick().await;
     }
 }

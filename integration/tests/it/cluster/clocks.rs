@@ -50,7 +50,7 @@ async fn e5_machines_join_at_once_after_the_leaders_clock_was_ahead() -> Result<
 
     cluster.set_clock(leader, HOUR)?;
     for load in &loads {
-        load.wait_for(500).await?;
+        load.wait_for(100).await?;
     }
     eventually("the clock is named, with how much it is ahead", || async {
         let status = cluster.pm(&["cluster", "status"]).await.ok()?;
@@ -93,7 +93,7 @@ async fn e5_a_machine_whose_clock_is_set_runs_nothing_twice_and_loses_no_request
         for machine in [leader, holder] {
             cluster.set_clock(machine, ahead)?;
             for load in &loads {
-                load.wait_for(500).await?;
+                load.wait_for(100).await?;
             }
             ensure!(!taken.exists(), "two were alive at the same time");
             cluster.set_clock(machine, 0)?;

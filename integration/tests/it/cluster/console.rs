@@ -10,8 +10,6 @@ use reqwest::{Certificate, Client};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::task::JoinSet;
 
-/// More than a company has people.
-const PAGES: u64 = 1000;
 /// Connections of the pages, and what else a test has open.
 const FILES: u64 = 4096;
 
@@ -133,7 +131,16 @@ async fn by_https(cluster: &NamespaceCluster) -> Result<(Client, String)> {
 }
 
 #[tokio::test]
-async fn a_thousand_open_pages_miss_no_line_when_pacemakers_die() -> Result<()> {
+async fn open_pages_miss_no_line_when_pacemakers_die() -> Result<()> {
+    miss_no_line(50).await
+}
+
+#[tokio::test]
+async fn soak_a_thousand_open_pages_miss_no_line_when_pacemakers_die() -> Result<()> {
+    miss_no_line(1000).await
+}
+
+async fn miss_no_line(count: u64) -> Result<()> {
     let roles = ["pacemaker", "pacemaker", "pacemaker", "heart,router"];
     let mut cluster = NamespaceCluster::start(&roles).await?;
     allow_files()?;
@@ -152,7 +159,7 @@ async fn a_thousand_open_pages_miss_no_line_when_pacemakers_die() -> Result<()> 
     let (client, base) = by_https(&cluster).await?;
     let mut shows = JoinSet::new();
     let mut pages = Vec::new();
-    for page in 0..PAGES {
+    for page in 0..count {
         let shown = Arc::new(AtomicU64::new(0));
         pages.push(Arc::clone(&shown));
         let page = Page {

@@ -20,7 +20,7 @@ use super::{ALL, Admin, text};
 /// Connections of each router's load.
 const CONNECTIONS: usize = 4;
 /// Requests that each load has had answered before and after something happens.
-const REQUESTS: u64 = 200;
+const REQUESTS: u64 = 40;
 /// How often the lead may be handed to the wrong machine.
 const HAND_OVERS: u32 = 10;
 
