@@ -15,6 +15,7 @@ mod namespace_cluster;
 mod network;
 mod patience;
 mod pm;
+mod preloaded;
 mod receiver;
 mod slot;
 mod views;

@@ -9,7 +9,6 @@ mod disks;
 mod lifelike;
 mod machine;
 mod packages_disk;
-mod preloaded;
 mod views;
 
 use std::collections::BTreeMap;
@@ -27,6 +26,7 @@ use crate::load::Load;
 use crate::network::{Network, seen_by};
 use crate::patience::eventually;
 use crate::pm::PmOutput;
+use crate::preloaded::Fault;
 
 use self::machine::Machine;
 
@@ -64,8 +64,29 @@ pub struct NamespaceCluster {
     hostname: String,
     nodes: BTreeMap<u8, NodeId>,
     has_passed: bool,
-    /// The size of each machine's disk, if they are [lifelike](Self::start_lifelike).
-    mebibytes: Option<u64>,
+    hardware: Hardware,
+}
+
+/// The parts of each machine that are simulated, apart from its network.
+#[derive(Clone, Copy, Debug)]
+enum Hardware {
+    Plain,
+    /// A clock that can be set.
+    Clock,
+    /// See [`NamespaceCluster::start_lifelike`].
+    Lifelike {
+        mebibytes: u64,
+    },
+}
+
+impl Hardware {
+    fn install(self, machine: &mut Machine) -> Result<()> {
+        match self {
+            Self::Plain => Ok(()),
+            Self::Clock => machine.set_fault(Fault::Clock, 0),
+            Self::Lifelike { mebibytes } => machine.furnish(mebibytes),
+        }
+    }
 }
 
 /// The output of `pm cluster init --format json`.
@@ -96,10 +117,10 @@ impl NamespaceCluster {
     /// # Errors
     /// As [`start`](Self::start).
     pub async fn start_with_room(roles: &[&str], room: u8) -> Result<Self> {
-        Self::begin(roles, room, None).await
+        Self::begin(roles, room, Hardware::Plain).await
     }
 
-    async fn begin(roles: &[&str], room: u8, mebibytes: Option<u64>) -> Result<Self> {
+    async fn begin(roles: &[&str], room: u8, hardware: Hardware) -> Result<Self> {
         let count = u8::try_from(roles.len()).context("a cluster has few machines")?;
         let network = Network::build(count + room)?;
         let mut cluster = Self {
@@ -117,7 +138,7 @@ impl NamespaceCluster {
             hostname: String::new(),
             nodes: BTreeMap::new(),
             has_passed: false,
-            mebibytes,
+            hardware,
         };
         let first_token = cluster
             .found(roles.first().context("a cluster has a machine")?)
@@ -142,9 +163,7 @@ impl NamespaceCluster {
         self.administrator_token = said.administrator_token;
         self.authority = std::fs::read_to_string(self.data(1).join("tls/ca.pem"))
             .context("reading the authority's certificate")?;
-        if let Some(mebibytes) = self.mebibytes {
-            self.machine_mut(1)?.furnish(mebibytes)?;
-        }
+        self.hardware.install(self.machine_mut(1)?)?;
         self.start_agent(1)?;
         let client = self.client_of(1)?;
         let view = eventually("the founder leads", || async {
@@ -224,9 +243,7 @@ impl NamespaceCluster {
     }
 
     fn join_as(&mut self, machine: u8, mut new: Machine, token: &str) -> Result<()> {
-        if let Some(mebibytes) = self.mebibytes {
-            new.furnish(mebibytes)?;
-        }
+        self.hardware.install(&mut new)?;
         let started = new.start(&self.network, self.api(machine), Some(token));
         self.machines.insert(machine, new);
         started
@@ -462,7 +479,7 @@ impl Drop for NamespaceCluster {
     /// Stops all processes. Keeps the directory if the test has failed.
     fn drop(&mut self) {
         let machines: Vec<u8> = (1..=self.network.machines()).collect();
-        if !self.has_passed && self.mebibytes.is_some() {
+        if !self.has_passed && matches!(self.hardware, Hardware::Lifelike { .. }) {
             self.keep_logs();
         }
         if let Err(error) = self.network.cut_power(&machines) {

@@ -1,9 +1,11 @@
-//! A minute of the wall clock, for which a test waits only once.
+//! A minute of a cluster's clock, which is set ahead so that a test does not wait for a real one.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
 use common::time::Timestamp;
+
+use crate::patience::lasts;
 
 const MINUTE_MS: u64 = 60_000;
 const MINUTES_OF_AN_HOUR: u64 = 60;
@@ -12,34 +14,48 @@ const HOURS_OF_A_DAY: u64 = 24;
 /// The start of a minute in UTC. Crons that name it start then, and in no other minute of the test, however slow the
 /// machine is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Slot(Timestamp);
+pub struct Slot {
+    time: Timestamp,
+    seconds_ahead: u8,
+}
 
 impl Slot {
-    /// The first minute that starts at least this far in the future.
+    /// A minute that starts this far in the future, on a clock that is [ahead](Self::seconds_ahead).
     ///
     /// # Errors
     /// When the clock stands before 1970.
     pub fn after(preparation: Duration) -> Result<Self> {
         let earliest = now_ms()? + u64::try_from(preparation.as_millis())?;
-        Ok(Self(Timestamp(earliest.div_ceil(MINUTE_MS) * MINUTE_MS)))
+        let time = Timestamp(earliest.next_multiple_of(MINUTE_MS));
+        let seconds_ahead = u8::try_from((time.0 - earliest) / 1000)?;
+        Ok(Self {
+            time,
+            seconds_ahead,
+        })
     }
 
-    /// The next minute.
+    /// The number of seconds by which the cluster's clock must be ahead; less than a minute.
     #[must_use]
-    pub fn next(self) -> Self {
-        Self(Timestamp(self.0.0 + MINUTE_MS))
+    pub fn seconds_ahead(self) -> i64 {
+        self.seconds_ahead.into()
     }
 
-    /// When it starts.
+    /// Its start on the clock of the test and of applications, in milliseconds.
+    #[must_use]
+    pub fn real_ms(self) -> u64 {
+        self.time.0 - u64::from(self.seconds_ahead) * 1000
+    }
+
+    /// Its start on the cluster's clock.
     #[must_use]
     pub fn time(self) -> Timestamp {
-        self.0
+        self.time
     }
 
     /// The cron expression for this minute, once a day.
     #[must_use]
     pub fn runspec(self) -> String {
-        let minutes = self.0.0 / MINUTE_MS;
+        let minutes = self.time.0 / MINUTE_MS;
         let hours = minutes / MINUTES_OF_AN_HOUR;
         format!(
             "{} {} * * *",
@@ -53,11 +69,11 @@ impl Slot {
     /// # Errors
     /// When that has passed: what a test does before its slot took too long.
     pub async fn comes(self, lead: Duration) -> Result<()> {
-        let moment = self.0.0 - u64::try_from(lead.as_millis())?;
+        let moment = self.real_ms() - u64::try_from(lead.as_millis())?;
         let left = moment
             .checked_sub(now_ms()?)
             .context("the test was too slow to be ready for its slot")?;
-        passes(Duration::from_millis(left)).await;
+        lasts(Duration::from_millis(left)).await;
         Ok(())
     }
 
@@ -66,18 +82,11 @@ impl Slot {
     /// # Errors
     /// When the clock stands before 1970.
     pub async fn has_passed(self, lag: Duration) -> Result<()> {
-        let moment = self.0.0 + u64::try_from(lag.as_millis())?;
-        passes(Duration::from_millis(moment.saturating_sub(now_ms()?))).await;
-        ensure!(now_ms()? >= self.0.0, "the clock was set back");
+        let moment = self.real_ms() + u64::try_from(lag.as_millis())?;
+        lasts(Duration::from_millis(moment.saturating_sub(now_ms()?))).await;
+        ensure!(now_ms()? >= self.real_ms(), "the clock was set back");
         Ok(())
     }
-}
-
-/// Waits for a fixed time.
-async fn passes(time: Duration) {
-    tokio::time::timeout(time, std::future::pending::<()>())
-        .await
-        .ok();
 }
 
 fn now_ms() -> Result<u64> {
@@ -94,10 +103,12 @@ mod tests {
     #[test]
     fn expression_names_the_minute() {
         // 2026-11-20T14:05:00Z
-        let slot = Slot(Timestamp(1_795_183_500_000));
+        let slot = Slot {
+            time: Timestamp(1_795_183_500_000),
+            seconds_ahead: 0,
+        };
 
-        assert_eq!(slot.0.to_string(), "2026-11-20T14:05:00Z");
+        assert_eq!(slot.time.to_string(), "2026-11-20T14:05:00Z");
         assert_eq!(slot.runspec(), "5 14 * * *");
-        assert_eq!(slot.next().runspec(), "6 14 * * *");
     }
 }

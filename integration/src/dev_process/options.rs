@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result};
 use tokio::process::Command;
 
 use crate::pm::pm_program;
+use crate::preloaded::{Fault, Preloaded};
 
 /// The options; the defaults suit most tests.
 #[derive(Clone, Debug, Default)]
@@ -30,6 +31,8 @@ pub struct DevOptions {
     pub postgres: Option<PathBuf>,
     /// A file with the certificates that the cluster trusts, instead of those of the system.
     pub trusted: Option<PathBuf>,
+    /// The number of seconds by which the cluster's clock is ahead.
+    pub seconds_ahead: i64,
     /// More arguments of `pm dev`.
     pub arguments: Vec<String>,
 }
@@ -72,6 +75,11 @@ impl DevOptions {
                 .env("PATH", "/usr/local/bin:/usr/bin:/bin")
                 .env("HOME", &home)
                 .current_dir(&home);
+        }
+        if self.seconds_ahead != 0 {
+            let library = Preloaded::make(directory)?;
+            library.set(Fault::Clock, self.seconds_ahead)?;
+            library.show_to(command.as_std_mut());
         }
         if let Some(file) = &self.trusted {
             command.env("SSL_CERT_FILE", file);

@@ -7,8 +7,8 @@ use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::Signal;
 
 use super::NamespaceCluster;
-use super::preloaded::Fault;
 use crate::patience::eventually;
+use crate::preloaded::Fault;
 
 impl NamespaceCluster {
     /// Starts the agent of a machine that has joined or creates the cluster.
@@ -140,15 +140,7 @@ impl NamespaceCluster {
     /// # Errors
     /// As [`start_with_clocks`](Self::start_with_clocks).
     pub async fn start_with_clocks_and_room(roles: &[&str], room: u8) -> Result<Self> {
-        let mut cluster = Self::start_with_room(roles, room).await?;
-        let machines: Vec<u8> = cluster.machines().collect();
-        for machine in machines {
-            cluster.end_agent(machine).await?;
-            cluster.set_clock(machine, 0)?;
-            cluster.start_agent(machine)?;
-            cluster.all_take_part().await?;
-        }
-        Ok(cluster)
+        Self::begin(roles, room, super::Hardware::Clock).await
     }
 
     /// Sets a machine's clock this many seconds ahead of the real time.

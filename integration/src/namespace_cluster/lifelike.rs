@@ -24,7 +24,7 @@ impl NamespaceCluster {
     /// As [`start_with_room`](Self::start_with_room), and when a tool refuses.
     pub async fn start_lifelike(roles: &[&str], room: u8, mebibytes: u64) -> Result<Self> {
         require(&[need::ROOT, need::EXT4, need::LOOP_DEVICES]);
-        Self::begin(roles, room, Some(mebibytes)).await
+        Self::begin(roles, room, super::Hardware::Lifelike { mebibytes }).await
     }
 
     /// Ends a test whose files are still needed, and returns their directory.
@@ -134,7 +134,7 @@ impl NamespaceCluster {
     /// If a tool fails.
     pub fn set_up(&mut self, machine: u8, roles: &str) -> Result<()> {
         let mut new = Machine::set_up(self.directory(), machine, roles)?;
-        new.furnish(self.mebibytes.context("machines have disks")?)?;
+        self.hardware.install(&mut new)?;
         self.machines.insert(machine, new);
         Ok(())
     }

@@ -14,7 +14,7 @@ use crate::network::{Disk, Network};
 use crate::pm::pm_program;
 use crate::receiver::shared_directory;
 
-use super::preloaded::{Fault, Preloaded};
+use crate::preloaded::{Fault, Preloaded};
 
 /// Restarts the agent as `packaging/paasmaker.service` does. When stopped, it stops only the agent.
 const SERVICE: &str = r#"trap 'kill "$agent" 2>/dev/null; wait "$agent"; exit' TERM

@@ -1,4 +1,4 @@
-//! Crons: they fire at real minutes of the wall clock, and the application writes down who came.
+//! Crons: they fire at minutes of the wall clock, and the application writes down who came.
 
 mod by_hand;
 mod commands;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use common::api::{CronRunState, CronRunView, CronView};
-use integration::{Call, DevProcess, PmOutput, Receiver, eventually};
+use integration::{Call, DevOptions, DevProcess, PmOutput, Receiver, Slot, eventually};
 
 /// The application of all stories.
 const CHORES: &str = "chores";
@@ -18,6 +18,15 @@ const CHORES: &str = "chores";
 const BY_HAND: &str = "59 23 31 12 *";
 /// What a story does before its minute takes less, also on two busy cores.
 const PREPARATION: Duration = Duration::from_secs(20);
+
+/// Starts a cluster whose clock is set for a slot.
+async fn start_before(slot: Slot) -> Result<DevProcess> {
+    DevProcess::start_with(DevOptions {
+        seconds_ahead: slot.seconds_ahead(),
+        ..DevOptions::default()
+    })
+    .await
+}
 
 /// Types a command and reads its JSON.
 async fn json<T: serde::de::DeserializeOwned>(dev: &DevProcess, arguments: &[&str]) -> Result<T> {

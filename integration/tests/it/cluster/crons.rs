@@ -63,8 +63,11 @@ fn chores(slot: Slot) -> Result<Receiver> {
 #[tokio::test]
 async fn c1_c2_whatever_happens_to_leaders_around_a_minute_each_cron_is_called_once() -> Result<()>
 {
-    let mut cluster = NamespaceCluster::start(&MACHINES).await?;
+    let mut cluster = NamespaceCluster::start_with_clocks(&MACHINES).await?;
     let slot = Slot::after(PREPARATION)?;
+    for machine in 1..=cluster.network.machines() {
+        cluster.set_clock(machine, slot.seconds_ahead())?;
+    }
     let receiver = chores(slot)?;
     cluster.deploy(receiver.application()).await?;
     receiver.hold()?;
@@ -212,7 +215,7 @@ fn records_agree(runs: &[CronRunView], calls: &[Call], slot: Slot) -> Result<()>
     );
     let late = calls
         .iter()
-        .map(|call| call.began.saturating_sub(slot.time().0));
+        .map(|call| call.began.saturating_sub(slot.real_ms()));
     println!(
         "{} runs, {} calls, the first {:?} ms after the minute",
         runs.len(),

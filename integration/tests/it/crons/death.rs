@@ -8,7 +8,7 @@ use common::api::CronRunState;
 use integration::{DevProcess, Receiver, Slot};
 use serde_json::json;
 
-use super::{CHORES, PREPARATION, agrees, called, history, settled};
+use super::{CHORES, PREPARATION, agrees, called, history, settled, start_before};
 use crate::support::deploy;
 
 /// How long before the minute the one is killed that is away while it begins.
@@ -18,9 +18,9 @@ const AFTER: Duration = Duration::from_millis(200);
 
 #[tokio::test]
 async fn killed_around_a_minute_nothing_is_called_twice_and_nothing_is_forgotten() -> Result<()> {
-    let mut killed_in_it = DevProcess::start().await?;
-    let mut away_during_it = DevProcess::start().await?;
     let slot = Slot::after(PREPARATION)?;
+    let mut killed_in_it = start_before(slot).await?;
+    let mut away_during_it = start_before(slot).await?;
 
     tokio::try_join!(
         killed_while_requests_are_under_way(&mut killed_in_it, slot),
@@ -100,7 +100,7 @@ async fn away_while_the_minute_begins(dev: &mut DevProcess, slot: Slot) -> Resul
         ensure!(run.scheduled == slot.time(), "{run:?}");
         agrees(&run, &calls)?;
         ensure!(history(dev, cron).await?.len() == 1);
-        println!("{cron} began {} ms late", calls[0].began - slot.time().0);
+        println!("{cron} began {} ms late", calls[0].began - slot.real_ms());
     }
     let calls = receiver.calls()?;
     ensure!(calls.len() == 2, "{calls:?}");

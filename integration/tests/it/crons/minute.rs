@@ -7,7 +7,7 @@ use common::api::{CronRunState, CronTrigger};
 use integration::{CREDENTIALS, DevProcess, Receiver, Slot};
 use serde_json::json;
 
-use super::{CHORES, PREPARATION, agrees, called, history, list, settled};
+use super::{CHORES, PREPARATION, agrees, called, history, list, settled, start_before};
 use crate::support::deploy;
 
 /// How long after the minute nothing more is expected: longer than a pass of the leader's loop.
@@ -45,8 +45,8 @@ fn chores(slot: Slot) -> Result<Receiver> {
 
 #[tokio::test]
 async fn everything_that_is_due_at_a_minute_happens_as_the_manifest_says() -> Result<()> {
-    let dev = DevProcess::start().await?;
     let slot = Slot::after(PREPARATION)?;
+    let dev = start_before(slot).await?;
     let receiver = chores(slot)?;
     deploy(&dev, receiver.application()).await?;
     ensure!(
@@ -141,7 +141,7 @@ async fn what_was_due_was_called_once(
         );
         agrees(&run, &calls)?;
         let call = &calls[0];
-        ensure!(call.began >= slot.time().0, "it came too early: {call:?}");
+        ensure!(call.began >= slot.real_ms(), "it came too early: {call:?}");
         ensure!(call.version == 2, "the version before was called: {call:?}");
         ensure!(
             call.method == method && call.credentials == credentials,
@@ -151,7 +151,7 @@ async fn what_was_due_was_called_once(
         ensure!(call.host.starts_with("web.chores.default."), "{call:?}");
         println!(
             "{cron} began {} ms after its slot",
-            call.began - slot.time().0
+            call.began - slot.real_ms()
         );
     }
     Ok(())

@@ -14,7 +14,7 @@ const SOURCE: &str = include_str!("preloaded.c");
 
 /// A fault, as the offset of its number of seconds in the library's file.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Fault {
+pub(crate) enum Fault {
     /// The clock is ahead.
     Clock = 0,
     /// Each flush takes longer.
@@ -23,7 +23,7 @@ pub(super) enum Fault {
 
 /// The library of one machine.
 #[derive(Debug)]
-pub(super) struct Preloaded {
+pub(crate) struct Preloaded {
     library: PathBuf,
     /// The file with the seconds of each fault.
     faults: PathBuf,
@@ -31,7 +31,7 @@ pub(super) struct Preloaded {
 
 impl Preloaded {
     /// Builds the library, without any fault.
-    pub(super) fn make(directory: &Path) -> Result<Self> {
+    pub(crate) fn make(directory: &Path) -> Result<Self> {
         let (source, library) = (
             directory.join("preloaded.c"),
             directory.join("preloaded.so"),
@@ -45,19 +45,21 @@ impl Preloaded {
         let said = String::from_utf8_lossy(&built.stderr);
         ensure!(built.status.success(), "building a library: {said}");
         let faults = directory.join("faults");
+        // Processes of an earlier start may have mapped the old file, so it must not be truncated.
+        host::remove_if_present(&faults)?;
         std::fs::write(&faults, [0; 16]).context("creating the file of faults")?;
         Ok(Self { library, faults })
     }
 
     /// Sets a fault, even for a running agent.
-    pub(super) fn set(&self, fault: Fault, seconds: i64) -> Result<()> {
+    pub(crate) fn set(&self, fault: Fault, seconds: i64) -> Result<()> {
         let file = std::fs::File::options().write(true).open(&self.faults);
         file.and_then(|file| file.write_all_at(&seconds.to_le_bytes(), fault as u64))
             .context("setting a fault")
     }
 
     /// Makes a command and its child processes use this library.
-    pub(super) fn show_to(&self, command: &mut Command) {
+    pub(crate) fn show_to(&self, command: &mut Command) {
         command
             .env("LD_PRELOAD", &self.library)
             .env("PM_TEST_FAULTS", &self.faults);
