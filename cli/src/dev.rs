@@ -413,6 +413,6 @@ mod tests {
 
         assert!(said);
         assert_eq!(status.code(), Some(101));
-        assert!(panicked.elapsed() < Duration::from_secs(1));
+        testing::check_speed("the exit", panicked.elapsed(), Duration::from_secs(1));
     }
 }

@@ -142,8 +142,8 @@ async fn faults_cut_what_they_say_and_no_more() -> Result<()> {
 #[tokio::test]
 async fn a_narrow_cable_is_slow() -> Result<()> {
     let room = Room::open(2).await?;
-    // Half a megabit through a cable of one megabit.
-    std::fs::write(room.directory.path().join("large"), vec![b'x'; 64 * 1024])?;
+    // Two megabits through a cable of one megabit.
+    std::fs::write(room.directory.path().join("large"), vec![b'x'; 256 * 1024])?;
     room.network.narrow(1, "1mbit")?;
     let script = format!(
         "import urllib.request as r; r.urlopen('http://{}:{PORT}/large').read()",
@@ -164,12 +164,10 @@ async fn a_narrow_cable_is_slow() -> Result<()> {
 
     let narrow = fetch().await?;
     room.network.widen(1)?;
-    let wide = fetch().await?;
+    fetch().await?;
 
-    ensure!(
-        narrow > wide + Duration::from_millis(150),
-        "{narrow:?} {wide:?}"
-    );
+    // All but a burst of 16 kB must wait. A busy machine only adds time, so only a lower bound is certain.
+    ensure!(narrow > Duration::from_millis(1800), "{narrow:?}");
     Ok(())
 }
 

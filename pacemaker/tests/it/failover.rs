@@ -12,8 +12,8 @@ use crate::harness::eventually;
 /// Far below the shortest timeout of an election by silence, and far above what one by a closed
 /// connection takes.
 const BY_NOTICE: Duration = Duration::from_millis(400);
-/// Rounds of which some must be quick: the machine may stall in others.
-const ROUNDS: usize = 5;
+/// Attempts to see two elections that were too quick for a timeout. A busy machine stalls in many of them.
+const ROUNDS_MAX: usize = 40;
 /// Commands at once, so that a log becomes long in a short time.
 const AT_ONCE: usize = 200;
 /// More than openraft sends as entries to a follower that was away.
@@ -23,7 +23,9 @@ const LONG_LOG: usize = 11_000;
 async fn leader_whose_process_ends_is_succeeded_at_once() {
     let mut group = Group::of(3).await;
     let mut times = Vec::new();
-    for round in 0..ROUNDS {
+    while times.iter().filter(|time| **time < BY_NOTICE).count() < 2 {
+        let round = times.len();
+        assert!(round < ROUNDS_MAX, "{times:?}");
         let leader = group.leader().await;
         group.crash(leader);
         let started = Instant::now();
@@ -38,8 +40,6 @@ async fn leader_whose_process_ends_is_succeeded_at_once() {
         group.start(leader).await;
         group.running[&leader].ready().await;
     }
-    times.sort_unstable();
-    assert!(times[1] < BY_NOTICE, "{times:?}");
 }
 
 #[tokio::test]

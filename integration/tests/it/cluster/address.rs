@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use integration::{ALL_ROLES, NamespaceCluster, eventually};
+use testing::check_speed;
 
 use super::{THREE, places, servers};
 
@@ -150,7 +151,7 @@ async fn instances_behind_a_closed_port_range_are_replaced() -> Result<()> {
         println!("{output}");
         ensure!(output.contains("cannot be reached from"), "{output}");
     }
-    ensure!(answered < Duration::from_secs(60), "{answered:?}");
+    check_speed("the replacement", answered, Duration::from_secs(60));
     cluster.all_is_well().await?;
     // Its machine is the emptiest, and avoided; a leader that does not know why finds out.
     cluster.deploy(&servers(1)?).await?;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::{History, HistoryOptions, NamespaceCluster, TestApp, eventually};
+use testing::check_speed;
 use tokio::time::Instant;
 
 use super::pacemakers::clients;
@@ -183,7 +184,7 @@ async fn e3_a_follower_whose_disk_stalls_slows_nobody() -> Result<()> {
     println!(
         "median {before:?} before, {during:?} beside a stalled disk, {slowly:?} beside a slow one"
     );
-    ensure!(during <= UNDISTURBED && slowly <= UNDISTURBED);
+    check_speed("the median write", during.max(slowly), UNDISTURBED);
     let leads = cluster.leader().await?;
     let changes = cluster.term(leads).await?.saturating_sub(term);
     ensure!(changes <= CHANGES_MAX, "{changes} terms went by");
@@ -221,7 +222,7 @@ async fn e3_a_leader_whose_disk_is_slow_costs_at_most_one_election() -> Result<(
     );
     // Several terms can pass in one change of leader, when votes are split.
     ensure!(terms <= 2, "{terms} terms went by");
-    ensure!(slowest <= SLOW, "a write took {slowest:?}");
+    check_speed("the slowest write", slowest, SLOW);
     record.check(&all).await?;
     cluster.all_agents_run()?;
     cluster.passed();

@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use common::api::CreateWorkspace;
 use common::id::WorkspaceStub;
 use integration::{History, HistoryOptions, NamespaceCluster, Network};
+use testing::check_speed;
 use tokio::time::Instant;
 
 use super::pacemakers::clients;
@@ -205,11 +206,11 @@ async fn r7_links_that_clog_one_by_one_and_clear_in_any_order_heal_cleanly() -> 
         let probe = HistoryOptions::burst(&format!("healed-{round}"), 20);
         let healed = History::start(&clients, &probe);
         healed.wait_for(1).await?;
-        println!(
-            "round {round}: a write {:?} after the last link cleared",
-            cleared.elapsed()
+        check_speed(
+            "the first write after healing",
+            cleared.elapsed(),
+            HEALS_WITHIN,
         );
-        ensure!(cleared.elapsed() <= HEALS_WITHIN, "{:?}", cleared.elapsed());
         healed.done().await?;
         history.done().await?;
         cluster.leader().await?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use integration::{History, HistoryOptions, NamespaceCluster, eventually};
 use nix::sys::signal::Signal;
+use testing::check_speed;
 use tokio::time::Instant;
 
 use super::pacemakers::clients;
@@ -80,7 +81,7 @@ async fn r10_a_follower_that_hangs_costs_a_write_at_most_twice_its_time() -> Res
             "p{of_hundred}: {before:?} before, {during:?} beside the one that hangs, {after:?} after"
         );
         let bound = at_least.max(2 * before.max(after));
-        ensure!(during <= bound, "{during:?} and not {bound:?}");
+        check_speed("a write while a follower hangs", during, bound);
     }
     ensure!(cluster.leader().await? == leader);
     record.check(&all).await?;

@@ -1,19 +1,21 @@
 //! Slots become runs: on time, once each, signed, recorded, with their logs.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use aws_lc_rs::hmac;
 use common::api::crons::{RESUME, SUSPEND};
 use common::api::{CronRequest, CronRunState, CronRunView, CronTrigger};
 use common::id::{Generation, RunId};
 use common::time::Timestamp;
+use testing::check_speed;
 
 use crate::crons::leaders::assert_every_slot_has_one_record;
 use crate::crons::{NEVER, World, key};
 use crate::harness::{eventually, problem};
 
 /// More than a busy machine needs, far less than a slot; half a second in truth.
-const LATE: u64 = 15_000;
+const LATE: Duration = Duration::from_secs(15);
 
 #[tokio::test]
 async fn first_slot_fires_on_time_and_each_slot_once() {
@@ -43,8 +45,8 @@ async fn first_slot_fires_on_time_and_each_slot_once() {
     assert_eq!(first.state, CronRunState::Succeeded, "{first:?}");
     assert_eq!(first.trigger, CronTrigger::Schedule);
     assert_eq!((first.status, first.attempts), (Some(200), 1));
-    let late = first.started.unwrap().0 - first.scheduled.0;
-    assert!(late < LATE, "{late} ms late");
+    let late = first.started.unwrap().since(first.scheduled).duration();
+    check_speed("the start of a cron on the fast clock", late, LATE);
     let [view] = &*world.client.crons(world.application).await.unwrap() else {
         panic!("one cron");
     };

@@ -43,7 +43,21 @@ async fn c5_stampede_runs_every_cron_once_while_the_api_answers() {
     world.wall_is_past(slot).await;
     let calls = eventually("all have been called", async || {
         // Every one of these must be answered, however much goes on.
-        world.client.crons(world.application).await.unwrap();
+        for application in &applications {
+            for run in world
+                .client
+                .crons(*application)
+                .await
+                .unwrap()
+                .into_iter()
+                .filter_map(|view| view.last)
+            {
+                assert!(
+                    !run.state.is_final() || run.state == CronRunState::Succeeded,
+                    "{run:?}"
+                );
+            }
+        }
         let calls = world.receiver.calls();
         (calls.len() >= APPLICATIONS * CRONS_EACH).then_some(calls)
     })
