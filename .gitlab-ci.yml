@@ -1,4 +1,4 @@
-# Publishes the files of scripts/release for a tag such as v0.2.0, as a generic package of the project.
+# Runs the tests, then publishes the files of scripts/release for a tag such as v0.2.0, as a generic package of the project.
 workflow:
   rules:
     - if: $CI_COMMIT_TAG =~ /^v/
@@ -18,6 +18,16 @@ build:
     - scripts/release downloads
   artifacts:
     paths: [downloads]
+
+test:
+  stage: test
+  needs: []
+  timeout: 2h
+  tags: [saas-linux-medium-amd64]
+  script:
+    - scripts/install-test-tools
+    # Without `CI`, tests that this runner cannot run are counted instead of failing.
+    - env -u CI scripts/test
 
 publish:
   stage: deploy

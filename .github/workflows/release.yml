@@ -1,4 +1,4 @@
-# Publishes the files of scripts/release for a tag such as v0.2.0.
+# Runs the tests, then publishes the files of scripts/release for a tag such as v0.2.0.
 name: release
 on:
   push:
@@ -6,6 +6,16 @@ on:
 permissions:
   contents: read
 jobs:
+  test:
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+      - run: scripts/install-test-tools
+      # Without `CI`, tests that this runner cannot run are counted instead of failing.
+      - run: env -u CI scripts/test
   build:
     strategy:
       matrix:
@@ -19,7 +29,7 @@ jobs:
           name: ${{ matrix.runner }}
           path: downloads
   publish:
-    needs: build
+    needs: [test, build]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
