@@ -105,6 +105,8 @@ mod systemd;
 #[cfg(test)]
 mod templates;
 #[cfg(test)]
+mod test_runner;
+#[cfg(test)]
 mod typing;
 #[cfg(test)]
 mod upgrade;

@@ -1,0 +1,85 @@
+//! The parts of `scripts/test`: its builds of single crates, its list of tests, and its summary.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+
+fn output(command: &mut Command) -> String {
+    let output = command.current_dir(REPOSITORY).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// The libraries of a selection of crates, each with its features.
+fn libraries(selection: &str) -> BTreeSet<String> {
+    let tree = output(Command::new(env!("CARGO")).args([
+        "tree",
+        "--frozen",
+        "--prefix=none",
+        "--format={p} {f}",
+        selection,
+    ]));
+    let lines = tree
+        .lines()
+        .filter(|line| !line.is_empty() && !line.contains("(/"));
+    lines
+        .map(|line| line.replace("(*)", "").trim().to_owned())
+        .collect()
+}
+
+#[test]
+fn a_build_of_one_crate_reuses_the_libraries_of_the_whole_build() {
+    let (all, selected) = (
+        libraries("--workspace"),
+        libraries("--package=workspace-features"),
+    );
+
+    let different: Vec<_> = all.symmetric_difference(&selected).collect();
+
+    assert!(
+        different.is_empty(),
+        "update integration/features/Cargo.toml: {different:#?}"
+    );
+}
+
+#[test]
+fn every_test_that_the_tiers_name_exists() {
+    let tiers = std::fs::read_to_string(format!("{REPOSITORY}/.config/nextest.toml")).unwrap();
+    let tests = output(Command::new(std::env::current_exe().unwrap()).arg("--list"));
+
+    let names = tiers
+        .split("test(#")
+        .skip(1)
+        .map(|rest| rest.split(['*', ')']).next().unwrap());
+    let missing: Vec<_> = names
+        .filter(|name| !tests.lines().any(|test| test.starts_with(name)))
+        .collect();
+
+    assert!(missing.is_empty(), "{missing:#?}");
+}
+
+#[test]
+fn the_summary_counts_skips_and_lists_retries() {
+    let report = tempfile::NamedTempFile::new().unwrap();
+    let cases = r#"<testsuites><testsuite>
+        <testcase classname="c" name="good"/>
+        <testcase classname="c" name="bad"><failure/></testcase>
+        <testcase classname="c" name="lucky"><flakyFailure message="timed out"/></testcase>
+        <testcase classname="c" name="idle"><system-err>SKIPPED: needs tea: boil water</system-err></testcase>
+    </testsuite></testsuites>"#;
+    std::fs::write(&report, cases).unwrap();
+
+    let summary = output(
+        Command::new("python3")
+            .arg("scripts/test.d/summary.py")
+            .arg(report.path()),
+    );
+
+    assert!(summary.contains("1  tea: boil water"), "{summary}");
+    assert!(summary.contains("c lucky: timed out"), "{summary}");
+    assert!(
+        summary.ends_with("2 passed, 1 failed, 1 skipped\n"),
+        "{summary}"
+    );
+}
