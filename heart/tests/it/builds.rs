@@ -69,7 +69,13 @@ async fn a_build_whose_directory_cannot_be_removed_succeeds() {
     fs::write(code.join("mounted"), "").unwrap();
 
     succeeds(&node, 3).await;
-    assert!(disk.path().exists());
+    // The heart has moved it aside. Back in its place, it can be unmounted.
+    let mut left = fs::read_dir(node.data().join("builds"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let aside = left.find(|path| path.join("code/.git").exists()).unwrap();
+    fs::rename(aside, node.data().join("builds/3")).unwrap();
+    drop(disk);
 }
 
 #[tokio::test(flavor = "multi_thread")]

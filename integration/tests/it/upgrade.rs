@@ -22,7 +22,7 @@ async fn data_of_pm_dev_of_the_first_release_opens_whole_and_goes_on() -> Result
 async fn data_of_pm_dev_of_the_second_release_opens_whole_and_goes_on() -> Result<()> {
     require(&[need::POSTGRES]);
     let dev = DevProcess::start_on_data_of(Released::SECOND).await?;
-    has_applications(&dev, 4, &["notes", "db.notes"]).await?;
+    has_applications(&dev, 4, &[("notes", 1), ("db.notes", 1)]).await?;
     has_settings_services_and_users(&dev).await?;
     goes_back(&dev, 3).await?;
     dev.passed();
@@ -33,7 +33,7 @@ async fn data_of_pm_dev_of_the_second_release_opens_whole_and_goes_on() -> Resul
 async fn data_of_pm_dev_of_the_third_release_opens_whole_and_continues() -> Result<()> {
     require(&[need::POSTGRES]);
     let dev = DevProcess::start_on_data_of(Released::THIRD).await?;
-    has_applications(&dev, 4, &["notes", "db.notes", "wiki"]).await?;
+    has_applications(&dev, 4, &[("notes", 1), ("db.notes", 1), ("wiki", 2)]).await?;
     has_settings_services_and_users(&dev).await?;
     let redirect = dev.get("old.example.test", "/").await?;
     assert!(
@@ -94,7 +94,7 @@ async fn has_settings_services_and_users(dev: &DevProcess) -> Result<()> {
 }
 
 /// Everything is there and runs; `others` came after the first release.
-async fn has_applications(dev: &DevProcess, guestbook: u64, others: &[&str]) -> Result<()> {
+async fn has_applications(dev: &DevProcess, guestbook: u64, others: &[(&str, u64)]) -> Result<()> {
     let applications = dev.client()?.applications(None, None).await?;
     let mut found: Vec<(&str, &str, u64)> = applications
         .iter()
@@ -111,7 +111,11 @@ async fn has_applications(dev: &DevProcess, guestbook: u64, others: &[&str]) -> 
         ("default", "worker", 1),
         ("staging", "hello", 1),
     ];
-    expected.extend(others.iter().map(|name| ("default", *name, 1)));
+    expected.extend(
+        others
+            .iter()
+            .map(|(name, version)| ("default", *name, *version)),
+    );
     expected.sort_unstable();
     assert_eq!(found, expected);
     eventually("all instances run again", || async {

@@ -289,8 +289,12 @@ async fn opens_whole(released: Released) -> Result<()> {
     let login = admin.config().join("paasmaker");
     fs::create_dir_all(&login)?;
     let known = fs::read_to_string(admin.directory.path().join("login.json"))?;
+    let (address, hostname) = match released {
+        Released::THIRD => ("127.0.0.1:4350", "localhost"),
+        _ => ("127.0.0.1:4360", "apps.example.test"),
+    };
     // It has an address of its own here.
-    let known = known.replace("127.0.0.1:4360", &admin.api(1));
+    let known = known.replace(address, &admin.api(1));
     fs::write(login.join("login.json"), known)?;
     let settings = admin.settings(1);
     let arguments: Vec<&str> = settings.iter().map(String::as_str).collect();
@@ -301,7 +305,7 @@ async fn opens_whole(released: Released) -> Result<()> {
     let status = admin.has_voters(1).await?;
     assert_eq!(status["release"], ProtocolVersion::THIS.0, "{status}");
     for application in ["hello", "guestbook"] {
-        let host = format!("web.{application}.default.apps.example.test");
+        let host = format!("web.{application}.default.{hostname}");
         eventually(&format!("{application} answers"), || async {
             let mut connection = Connection::open(admin.router(1).parse().ok()?).await.ok()?;
             let answer = connection.get(&host, "/").await.ok()?;
