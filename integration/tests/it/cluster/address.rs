@@ -36,8 +36,6 @@ async fn is_said_of(cluster: &NamespaceCluster, machine: u8) -> Result<String> {
 #[tokio::test]
 async fn a_machine_with_another_address_is_found_without_a_restart() -> Result<()> {
     let mut cluster = three_that_find_out().await?;
-    cluster.deploy(&servers(3)?).await?;
-    let before = places(&cluster).await?;
     // Whoever leads in the end was not told its address.
     while cluster.leader().await? == 1 {
         cluster.end_agent(1).await?;
@@ -45,6 +43,9 @@ async fn a_machine_with_another_address_is_found_without_a_restart() -> Result<(
         cluster.start_agent(1)?;
         cluster.all_take_part().await?;
     }
+    // Only now: if that restart takes longer than a node may be silent, its instances are replaced.
+    cluster.deploy(&servers(3)?).await?;
+    let before = places(&cluster).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
     let leader = cluster.leader().await?;
     let follower = 5 - leader;

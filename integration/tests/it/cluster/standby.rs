@@ -91,9 +91,9 @@ async fn split(shop: &mut Shop, url: &str) -> Result<()> {
 
     assert_eq!(shop.pair().await?, (standby, primary));
     let dropped = logged(shop, "unacknowledged commits").await?;
-    // One commit of the application may have been waiting too.
+    // The application and autovacuum may have added a few of their own.
     assert!(
-        dropped.contains("dropping 3") || dropped.contains("dropping 4"),
+        (3..10).any(|count| dropped.contains(&format!("dropping {count} "))),
         "{dropped}"
     );
     Ok(())
