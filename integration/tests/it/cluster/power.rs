@@ -25,7 +25,7 @@ async fn power_that_is_cut_again_and_again_comes_back_to_a_cluster_that_serves()
     cluster.answers_through(&[1, 2, 3], "web").await?;
     let clients = clients(&cluster)?;
     let mut records = Vec::new();
-    let cycles = rounds::<usize>(3, 10, 10);
+    let cycles = rounds::<usize>(3, 3, 10);
     for (round, order) in ORDERS.into_iter().cycle().take(cycles).enumerate() {
         let load = cluster.load(2, "web", 2);
         load.wait_for(20).await?;

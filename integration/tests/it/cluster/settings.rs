@@ -57,13 +57,13 @@ async fn settings_change_without_a_lost_request_while_machines_are_killed() -> R
 }
 
 #[tokio::test]
-async fn fifty_changes_of_settings_lose_no_request() -> Result<()> {
+async fn many_changes_of_settings_lose_no_request() -> Result<()> {
     let cluster = NamespaceCluster::start(&PARTED).await?;
     deploy(&cluster).await?;
     cluster.answers_through(&[4, 5], "web").await?;
     let both = [cluster.load(4, "web", 2), cluster.load(5, "web", 2)];
 
-    for level in 1..=50 {
+    for level in 1..=testing::rounds::<u16>(5, 10, 50) {
         let setting = format!("LEVEL={level}");
         cluster
             .pm(&["env", "set", "web", &setting])

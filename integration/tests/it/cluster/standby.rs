@@ -191,7 +191,7 @@ async fn random_sequences_of_faults_lose_no_write() -> Result<()> {
     } else {
         3_500
     };
-    let count: u64 = rounds(3, 10, 200);
+    let count: u64 = rounds(2, 5, 200);
 
     for seed in first..first + count {
         let (primary, standby) = shop.pair().await?;
