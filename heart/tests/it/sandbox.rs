@@ -77,7 +77,11 @@ async fn isolation(node: &Node) -> Isolation {
 async fn node_with(need: Need, is_met: fn(&Isolation) -> bool) -> (Node, Isolation) {
     let node = Node::started().await;
     let isolation = isolation(&node).await;
-    if isolation.files == Files::Shared || !is_met(&isolation) {
+    if isolation.files == Files::Shared {
+        drop(node);
+        need::SANDBOXES.skip();
+    }
+    if !is_met(&isolation) {
         drop(node);
         need.skip();
     }

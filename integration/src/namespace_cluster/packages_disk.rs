@@ -29,8 +29,7 @@ pub struct PackagesDisk {
 }
 
 impl NamespaceCluster {
-    /// Moves the packages of a machine to a separate disk until its agent exits. Returns `None` if this machine does
-    /// not allow it.
+    /// Moves the packages of a machine to a separate disk until its agent exits.
     ///
     /// # Errors
     /// If a tool fails.

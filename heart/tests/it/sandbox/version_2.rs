@@ -106,5 +106,8 @@ fn passes_in_guest(mkfs: &[&str], options: &[&str], filters: &str) {
         drop(place);
         need::KNOWN_PROCESSOR.skip();
     }
-    assert!(said.contains("test result: ok."), "{said}");
+    assert!(
+        said.contains("test result: ok.") && !said.contains("ok. 0 passed"),
+        "{said}"
+    );
 }

@@ -184,6 +184,10 @@ async fn e3_a_follower_whose_disk_stalls_slows_nobody() -> Result<()> {
     println!(
         "median {before:?} before, {during:?} beside a stalled disk, {slowly:?} beside a slow one"
     );
+    ensure!(
+        during.max(slowly) < STALLED / 2,
+        "writes waited for the disk"
+    );
     check_speed("the median write", during.max(slowly), UNDISTURBED);
     let leads = cluster.leader().await?;
     let changes = cluster.term(leads).await?.saturating_sub(term);

@@ -83,6 +83,13 @@ async fn r10_a_follower_that_hangs_costs_a_write_at_most_twice_its_time() -> Res
         let bound = at_least.max(2 * before.max(after));
         check_speed("a write while a follower hangs", during, bound);
     }
+    let median = record
+        .median(stopped, resumed)
+        .context("writes during the fault")?;
+    ensure!(
+        median < UNDISTURBED,
+        "writes waited for the follower: {median:?}"
+    );
     ensure!(cluster.leader().await? == leader);
     record.check(&all).await?;
     cluster.passed();

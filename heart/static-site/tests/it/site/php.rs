@@ -192,11 +192,11 @@ async fn a_manager_that_does_not_start_is_an_error_at_once() {
 
 #[tokio::test]
 async fn rules_lead_to_pages_and_never_to_their_source() {
+    let manager = need::PHP_FPM.path();
     // What one that was killed has left behind.
     let left = std::env::temp_dir().join(format!("php-fpm-{}", std::process::id()));
     fs::create_dir(&left).unwrap();
     fs::write(left.join("php.sock"), "").unwrap();
-    let manager = need::PHP_FPM.path();
     let (project, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let at = |name: &str| project.path().join(name);
     fs::write(at("api.php"), "<?php echo 'made ', 1 + 1;").unwrap();
