@@ -296,7 +296,8 @@ async fn opens_whole(released: Released) -> Result<()> {
     // It has an address of its own here.
     let known = known.replace(address, &admin.api(1));
     fs::write(login.join("login.json"), known)?;
-    let settings = admin.settings(1);
+    let mut settings = admin.settings(1);
+    settings.push(format!("--listen={}", admin.api(1)));
     let arguments: Vec<&str> = settings.iter().map(String::as_str).collect();
     let child = admin.agent(1, &arguments)?.spawn()?;
     admin.agents.push((1, child));
