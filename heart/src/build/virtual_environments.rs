@@ -61,6 +61,7 @@ mod tests {
 
     #[test]
     fn scripts_run_after_their_environment_has_moved() {
+        testing::require(&[testing::need::VENV]);
         for name in ["short".to_owned(), "a long name ".repeat(12)] {
             let root = tempfile::tempdir().unwrap();
             let (built, moved) = (root.path().join(name), root.path().join("instance"));

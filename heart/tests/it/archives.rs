@@ -9,6 +9,7 @@ use std::time::SystemTime;
 
 use common::assignment::PackageReference;
 use package::{Contents, Limits, Summary, UnpackError, copy_tree, unpack};
+use testing::{need, require};
 
 use guarded::audit;
 use pieces::{archive, directory, file, with_mode};
@@ -75,6 +76,7 @@ fn a_package_inside_its_directory_leaves_itself_out() {
 
 #[test]
 fn archives_of_other_programs_are_taken() {
+    require(&[need::ZSTD]);
     let place = tempfile::tempdir().unwrap();
     let directory = sample(&place.path().join("first"));
     let deep = directory.join("d".repeat(70)).join("e".repeat(70));

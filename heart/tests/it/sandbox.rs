@@ -115,7 +115,13 @@ async fn who_looks_for_other_applications_finds_nothing() {
     node.pacemaker.assign_instances(vec![victim, spy]);
 
     says(&node, 2, "has looked").await;
-    assert_eq!(output(&node, 2), "has looked\n");
+    // Without root, the one user also owns the sandbox's private `/dev`.
+    let expected = if isolation.has_users {
+        "has looked\n"
+    } else {
+        "writes to /dev\nhas looked\n"
+    };
+    assert_eq!(output(&node, 2), expected);
     if isolation.has_users {
         let owner = |id| {
             fs::metadata(node.instance_directory(id).join("tmp"))

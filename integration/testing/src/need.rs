@@ -23,7 +23,6 @@ programs! {
     BUSYBOX: "busybox" from "busybox-static",
     CERTUTIL: "certutil" from "libnss3-tools",
     CHROMIUM: "chromium" from "chromium",
-    CURL: "curl" from "curl",
     DEBOOTSTRAP: "debootstrap" from "debootstrap",
     DPKG: "dpkg-deb" from "dpkg",
     EXT4: "mkfs.ext4" from "e2fsprogs",
@@ -53,6 +52,7 @@ programs! {
     SSHD: "sshd" from "openssh-server",
     USER_MODE_LINUX: "linux.uml" from "user-mode-linux",
     XFS: "mkfs.xfs" from "xfsprogs",
+    ZSTD: "zstd" from "zstd",
 }
 
 /// The rights to mount file systems and create networks, which root lacks in most containers.

@@ -5,6 +5,7 @@ use std::fs;
 use anyhow::Result;
 use integration::{DevProcess, TestApp};
 use serde_json::json;
+use testing::{need, require};
 
 /// Stores an upload at its start, and serves its working directory.
 const THIRTY: [(&str, &str); 5] = [
@@ -26,6 +27,7 @@ const THIRTY: [(&str, &str); 5] = [
 
 #[tokio::test]
 async fn a_30loops_project_has_its_static_files_its_uploads_and_its_root() -> Result<()> {
+    require(&[need::VENV]);
     let dev = DevProcess::start().await?;
     let project = dev.directory().join("loops");
     fs::create_dir_all(project.join("src"))?;

@@ -35,6 +35,7 @@ fn write(directory: &Path) -> Result<()> {
 
 #[tokio::test]
 async fn procfile_is_enough_and_workers_go_on_over_deployments() -> Result<()> {
+    require(&[need::VENV]);
     let dev = DevProcess::start().await?;
     let project = dev.directory().join("shop");
     write(&project)?;
@@ -89,6 +90,7 @@ async fn procfile_is_enough_and_workers_go_on_over_deployments() -> Result<()> {
 
 #[tokio::test]
 async fn manifest_that_is_written_down_does_the_same() -> Result<()> {
+    require(&[need::VENV]);
     let dev = DevProcess::start().await?;
     let project = dev.directory().join("shop");
     write(&project)?;
@@ -158,6 +160,7 @@ fn write_server(directory: &Path, hook: &str) -> Result<()> {
 
 #[tokio::test]
 async fn applications_of_old_platforms_find_their_directories_again() -> Result<()> {
+    require(&[need::VENV]);
     let dev = DevProcess::start().await?;
     let (first, second) = (
         dev.directory().join("cloud"),

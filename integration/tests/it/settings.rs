@@ -30,7 +30,8 @@ fn files_with(directory: &Path, text: &str, found: &mut Vec<String>) -> Result<(
     for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
         let about = std::fs::symlink_metadata(&path)?;
-        if about.is_dir() {
+        // Only root may enter the work directory of an overlay.
+        if about.is_dir() && !path.ends_with("work/work") {
             files_with(&path, text, found)?;
         } else if about.is_file() {
             let bytes = std::fs::read(&path).unwrap_or_default();

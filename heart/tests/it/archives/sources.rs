@@ -152,7 +152,7 @@ fn a_file_that_cannot_be_read_is_named() {
     let directory = place.path().join("source");
     fs::create_dir(&directory).unwrap();
     fs::write(directory.join("key"), "").unwrap();
-    fs::set_permissions(directory.join("key"), mode(0o600)).unwrap();
+    fs::set_permissions(directory.join("key"), mode(0o000)).unwrap();
     let out = place.path().join("package");
 
     let packing = std::thread::spawn({

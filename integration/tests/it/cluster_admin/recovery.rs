@@ -42,7 +42,7 @@ async fn cluster_comes_back_from_the_backup_that_the_manual_describes() -> Resul
     admin.kill().await?;
     for machine in 1..=3 {
         super::stop_applications(&admin.data(machine));
-        std::fs::remove_dir_all(admin.data(machine))?;
+        host::remove_if_present(&admin.data(machine))?;
     }
     std::fs::create_dir(admin.data(1))?;
     tar(&admin.data(1), &["-xzf", backup])?;

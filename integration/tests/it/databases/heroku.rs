@@ -34,7 +34,7 @@ from Heroku
 
 #[tokio::test]
 async fn application_moves_in_from_heroku_with_its_data() -> Result<()> {
-    require(&[need::POSTGRES]);
+    require(&[need::POSTGRES, need::VENV]);
     let dev = DevProcess::start().await?;
     let project = dev.directory().join("shop");
     fs::create_dir(&project)?;
