@@ -6,11 +6,11 @@
 //! again. So a task must be repeatable, and must record its result in the log.
 
 use std::collections::BTreeSet;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use host::bugs::contain;
 use pacemaker_core::State;
 use pacemaker_core::command::Command;
 use pacemaker_core::records::people::{Author, PLATFORM};
@@ -107,7 +107,10 @@ impl DutyLoop {
             tokio::time::sleep_until(Instant::now() + CATCH_UP_PAUSE).await;
         }
         duty.begin(term);
-        work(duty, &self.replica).await;
+        // The panic hook has logged the bug. Afterwards, the duty begins again.
+        if contain(work(duty, &self.replica)).await.is_err() {
+            tokio::time::sleep_until(Instant::now() + PANIC_PAUSE).await;
+        }
     }
 }
 
@@ -141,8 +144,7 @@ async fn work<D: Duty>(mut duty: D, replica: &Replica) {
 
 async fn complete<D: Duty>(duty: D, mut task: D::Task) {
     loop {
-        let attempt = AssertUnwindSafe(duty.attempt(&mut task)).catch_unwind();
-        let pause = match attempt.await {
+        let pause = match contain(duty.attempt(&mut task)).await {
             Ok(AttemptOutcome::Done) => return,
             Ok(AttemptOutcome::RetryAfter(pause)) => pause,
             Err(_) => {

@@ -71,7 +71,7 @@ impl Passwords {
     ) -> Result<T, HashError> {
         let turn = self.turns.acquire().await;
         let _turn = turn.map_err(|error| HashError(error.to_string()))?;
-        let done = tokio::task::spawn_blocking(work).await;
+        let done = crate::thread::spawn_blocking(work).await;
         done.map_err(|error| HashError(error.to_string()))
     }
 }

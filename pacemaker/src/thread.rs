@@ -37,3 +37,14 @@ pub(crate) fn start(name: &str) -> io::Result<(Handle, DropGuard)> {
     let handle = started.recv().map_err(io::Error::other)??;
     Ok((handle, stop.drop_guard()))
 }
+
+/// Runs the blocking part of a request or a duty on another thread. If it panics, only this task fails.
+pub(crate) fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> tokio::task::JoinHandle<T> {
+    tokio::task::spawn_blocking(|| {
+        // This bypasses the panic hook.
+        host::bugs::contain_blocking(work)
+            .unwrap_or_else(|error| std::panic::resume_unwind(Box::new(error.to_string())))
+    })
+}

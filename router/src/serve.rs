@@ -168,7 +168,9 @@ impl WorkerContext {
 
     fn serve(&self, accepted: AcceptedConnection) {
         let (worker, bodies) = (Rc::clone(&self.worker), Rc::clone(&self.bodies));
-        tokio::task::spawn_local(connection::serve(worker, bodies, accepted));
+        tokio::task::spawn_local(host::bugs::contain(connection::serve(
+            worker, bodies, accepted,
+        )));
     }
 
     async fn accept_one(

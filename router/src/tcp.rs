@@ -92,7 +92,7 @@ async fn accept(worker: Rc<Worker>, listener: TcpListener, of_all_ports: Rc<()>)
             Rc::clone(&of_port),
             worker.connections.register_tunnel(&worker),
         );
-        spawn_local(async move {
+        spawn_local(host::bugs::contain(async move {
             let served = worker
                 .ending
                 .run_until_cancelled(Box::pin(connection::serve(&worker, stream, tls)));
@@ -100,6 +100,6 @@ async fn accept(worker: Rc<Worker>, listener: TcpListener, of_all_ports: Rc<()>)
                 tracing::debug!(%remote, %error, "a TCP connection failed");
             }
             drop(counted);
-        });
+        }));
     }
 }

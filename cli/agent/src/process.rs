@@ -79,13 +79,17 @@ impl Signals {
     }
 }
 
-/// Makes a panic in any task end the process with exit code 101.
+/// Makes a panic end the process with exit code 101, unless it is contained in a request or a duty.
 ///
 /// The process must not continue with a dead part; its supervisor restarts it.
 fn die_on_panic() {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         report(panic);
+        if host::bugs::record(panic) {
+            tracing::error!(panic = %panic, "a request or a duty hit a bug, and failed");
+            return;
+        }
         tracing::error!(panic = %panic, "a task panicked: ending the process");
         end_process(101);
     }));
@@ -110,6 +114,26 @@ fn raise_file_limit() {
 )]
 fn end_process(code: i32) -> ! {
     std::process::exit(code)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_contained_panic_is_reported_and_the_process_continues() {
+        die_on_panic();
+        let request = host::bugs::contain(async {
+            tokio::task::yield_now().await;
+            panic!("a defect");
+        });
+
+        let outcome: std::io::Result<()> = tokio::spawn(request).await.unwrap();
+        drop(std::panic::take_hook());
+
+        assert!(outcome.unwrap_err().to_string().contains("hit a bug"));
+        assert!(host::bugs::recent().unwrap().contains("process.rs"));
+    }
 }
 
 #[cfg(test)]

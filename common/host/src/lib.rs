@@ -2,6 +2,7 @@
 //! attempts, errors in words, text that is safe to print, and the kernel's TCP sockets.
 
 mod backoff;
+pub mod bugs;
 mod disk;
 mod error;
 mod file;

@@ -71,6 +71,39 @@ pub struct Bucket {
     pub secret: Secret,
 }
 
+impl Bucket {
+    /// Checks every part that goes into the address or the headers of a request.
+    ///
+    /// # Errors
+    /// Names the wrong part and the expected form.
+    pub fn check(&self) -> Result<(), &'static str> {
+        let is_name = |text: &str| {
+            !text.is_empty()
+                && text
+                    .chars()
+                    .all(|one| one.is_ascii_alphanumeric() || "-._:".contains(one))
+        };
+        let name = self
+            .url
+            .strip_prefix("s3://")
+            .and_then(|rest| rest.split('/').next());
+        if !name.is_some_and(is_name) {
+            return Err("The bucket does not have the form `s3://BUCKET/PREFIX`.");
+        }
+        if self
+            .region
+            .as_deref()
+            .is_some_and(|region| !is_name(region) || region.contains(':'))
+        {
+            return Err("The region is not a name such as `eu-central-1`.");
+        }
+        if !self.access_key.chars().all(|one| one.is_ascii_graphic()) {
+            return Err("The access key has a space, or a character that is not ASCII.");
+        }
+        Ok(())
+    }
+}
+
 /// Where backups are stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BucketView {

@@ -119,7 +119,7 @@ impl BackupKeeper {
             return Ok(());
         };
         let store = self.packages.store.clone();
-        let free = tokio::task::spawn_blocking(move || store.free_bytes()).await?;
+        let free = crate::thread::spawn_blocking(move || store.free_bytes()).await?;
         if free.is_none_or(|free| used <= free / 3) {
             return Ok(());
         }

@@ -121,7 +121,7 @@ impl BackupKeeper {
             .read(usage)
             .filter(|_| due.order.is_scheduled_backup())?;
         let store = self.packages.store.clone();
-        let free = tokio::task::spawn_blocking(move || store.free_bytes())
+        let free = crate::thread::spawn_blocking(move || store.free_bytes())
             .await
             .ok()??;
         Some((usage, usage.budget(free)))

@@ -37,7 +37,7 @@ impl BackupWriter {
         missing: Arc<Mutex<Vec<Digest>>>,
     ) -> io::Result<Content> {
         let (proposer, store) = (self.proposer.clone(), self.packages.store.clone());
-        let copying = tokio::task::spawn_blocking(move || {
+        let copying = crate::thread::spawn_blocking(move || {
             let copy = proposer.copy_state();
             // The cluster may forget a package before its turn comes.
             let packages = copy.state().packages().iter().map(|(digest, record)| {

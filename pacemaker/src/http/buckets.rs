@@ -14,7 +14,7 @@ use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{AdoptBackup, Command, KeepBackups};
 
-use crate::backups::bucket::{SECRET, SHORT, Store};
+use crate::backups::bucket::{SECRET, SHORT, Store, parse_endpoint};
 use crate::http::Api;
 use crate::http::backups::last_order;
 use crate::http::endpoint::{Call, Route, typed};
@@ -49,13 +49,12 @@ async fn view(api: Arc<Api>, _: Call) -> ApiResult<BucketView> {
 /// Tries the bucket out first: the first backup would be too late to find out.
 async fn keep(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> ApiResult<()> {
     let sealer = &api.one_offs.sealer;
-    let bucket = call.body.bucket.map(|bucket| Bucket {
-        secret: sealer.seal(SECRET, bucket.secret.reveal()),
-        url: bucket.url,
-        endpoint: bucket.endpoint,
-        region: bucket.region,
-        access_key: bucket.access_key,
-    });
+    let bucket = call
+        .body
+        .bucket
+        .map(|bucket| parse(bucket, sealer))
+        .transpose();
+    let bucket = bucket.map_err(|reason| Failure::bad_request("bucket_invalid", reason))?;
     let same = match &bucket {
         Some(bucket) => {
             let store = try_out(bucket, sealer).await.map_err(|error| {
@@ -73,6 +72,17 @@ async fn keep(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> ApiResul
     let command = Command::KeepBackups(KeepBackups { bucket, same });
     api.propose(call.key.once(command)).await?;
     Ok(())
+}
+
+fn parse(bucket: common::api::buckets::Bucket, sealer: &Sealer) -> Result<Bucket, &'static str> {
+    bucket.check()?;
+    Ok(Bucket {
+        secret: sealer.seal(SECRET, bucket.secret.reveal()),
+        url: bucket.url,
+        endpoint: bucket.endpoint.as_deref().map(parse_endpoint).transpose()?,
+        region: bucket.region,
+        access_key: bucket.access_key,
+    })
 }
 
 async fn try_out(bucket: &Bucket, sealer: &Sealer) -> io::Result<Store> {

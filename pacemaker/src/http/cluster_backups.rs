@@ -78,7 +78,7 @@ async fn locked(authority: Arc<Authority>, passphrase: Secret) -> ApiResult<Lock
         let why = format!("A passphrase needs at least {PASSWORD_MIN_CHARACTERS} characters.");
         return Err(Failure::bad_request("passphrase_invalid", why));
     }
-    let locking = tokio::task::spawn_blocking(move || lock(&authority, &passphrase));
+    let locking = crate::thread::spawn_blocking(move || lock(&authority, &passphrase));
     let locked = locking.await.map_err(io::Error::other).flatten();
     locked.map_err(|error| Failure::internal("locking the authority's key", &error))
 }

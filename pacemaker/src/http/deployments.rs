@@ -12,9 +12,11 @@ use common::manifest::{Checked, MANIFEST_MAX_BYTES, Notice};
 use common::protocol::ProtocolVersion;
 use common::rights::UserRole;
 use common::secret::Secret;
+use common::workspace::{HOSTNAMES_KEY, PREVIEW_OF};
 use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, Deploy, Deployed, Outcome};
+use pacemaker_core::records::people::Scope;
 
 use crate::http::Api;
 use crate::http::authentication::Caller;
@@ -23,9 +25,6 @@ use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Key;
 use crate::http::workspaces::odd_outcome;
 use crate::http::{images, keep, packages, suggested_services};
-
-use common::workspace::{HOSTNAMES_KEY, PREVIEW_OF};
-use pacemaker_core::records::people::Scope;
 
 /// What to deploy, and where.
 struct Deployment {
@@ -185,7 +184,7 @@ async fn read_manifest(text: &str) -> ApiResult<Checked> {
     }
     let text = text.to_owned();
     // A hostile manifest can take long to refuse, and must not delay other requests.
-    tokio::task::spawn_blocking(move || common::manifest::parse(&text))
+    crate::thread::spawn_blocking(move || common::manifest::parse(&text))
         .await
         .map_err(|error| Failure::internal("reading the manifest", &error))?
         .map_err(Failure::manifest)

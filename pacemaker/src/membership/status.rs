@@ -137,6 +137,10 @@ impl Members {
             &differing.collect(),
         ));
         problems.extend(problems_of_nodes(findings.nodes));
+        problems.extend(statuses.iter().filter_map(|(node, status)| {
+let line = status.bug.as_ref()?;
+Some(format!("Node {node} hit a bug at {line}, and one request or task failed. Please report it, with the lines from that agent's log."))
+}));
         problems
     }
 
@@ -207,6 +211,7 @@ impl Members {
             packages_disk: fill
                 .map_or_else(DiskFill::default, |(used, free)| DiskFill { used, free }),
             behind_ms: Some(0),
+            bug: host::bugs::recent(),
         }
     }
 }

@@ -116,6 +116,9 @@ pub(crate) struct MemberStatus {
     /// By how many milliseconds the clock of the requesting pacemaker is ahead of this one's; not sent.
     #[serde(skip)]
     pub(crate) behind_ms: Option<i64>,
+    /// The source line at which a request or a duty has recently hit a bug.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) bug: Option<String>,
 }
 
 /// A log ID, as stored and sent.

@@ -14,13 +14,13 @@ use redis::{
     Client, ConnectionAddr, IntoConnectionInfo as _, RedisConnectionInfo, RedisError, cmd,
 };
 use serde_json::{Map, Value, json};
-use tokio::task::spawn_blocking;
 
 use self::wire::Wire;
 use super::account::{Account, object};
 use super::beside::{DataBeside, Swap};
 use super::transfer::{Content, ImportTarget, reading, writing};
 use super::{Checked, Made, Provider, ServiceRequest, greeted};
+use crate::thread::spawn_blocking;
 
 pub(super) struct Redis;
 

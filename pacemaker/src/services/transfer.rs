@@ -13,11 +13,11 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::services::Source;
 use tokio::io::DuplexStream;
-use tokio::task::spawn_blocking;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 
 use super::beside::{DataBeside, Swap};
 use super::{Provider, ProviderContext, ServiceRequest, WalReader, existing, provider};
+use crate::thread::spawn_blocking;
 
 /// The buffer between a thread and the reader of its output.
 const PIPE_BYTES: usize = 256 * 1024;

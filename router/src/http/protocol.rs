@@ -36,7 +36,7 @@ struct LocalExecutor;
 
 impl<F: Future<Output: 'static> + 'static> hyper::rt::Executor<F> for LocalExecutor {
     fn execute(&self, future: F) {
-        drop(tokio::task::spawn_local(future));
+        drop(tokio::task::spawn_local(host::bugs::contain(future)));
     }
 }
 

@@ -191,11 +191,11 @@ impl BackendConnection {
 
 /// Drives a connection in its own task.
 fn spawn(connection: impl Future<Output = hyper::Result<()>> + 'static) {
-    tokio::task::spawn_local(async move {
+    tokio::task::spawn_local(host::bugs::contain(async move {
         if let Err(error) = connection.await {
             tracing::debug!(%error, "a connection to a backend failed");
         }
-    });
+    }));
 }
 
 impl Driver {

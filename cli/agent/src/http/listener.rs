@@ -14,9 +14,10 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
+use host::bugs::contain;
 use hyper::Request;
 use hyper::body::Incoming;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use pacemaker_client::tls::{Peer, PeerIdentity, Tls, TlsListener};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -70,6 +71,18 @@ struct Service {
     abort: CancellationToken,
 }
 
+/// Runs the requests of HTTP/2 connections, which have tasks of their own.
+#[derive(Clone, Copy)]
+struct RequestExecutor;
+
+impl<F: Future<Output: Send + 'static> + Send + 'static> hyper::rt::Executor<F>
+    for RequestExecutor
+{
+    fn execute(&self, request: F) {
+        tokio::spawn(contain(request));
+    }
+}
+
 /// Serves until the shutdown, then gives requests in progress a moment to finish.
 pub(crate) async fn serve(
     listener: TcpListener,
@@ -98,7 +111,7 @@ pub(crate) async fn serve(
         };
         tokio::select! {
             (place, (stream, peer)) = next => {
-                tasks.spawn(service.clone().connection(stream, peer, place));
+                tasks.spawn(contain(service.clone().connection(stream, peer, place)));
             }
             () = shutdown.cancelled() => break,
         }
@@ -174,7 +187,7 @@ impl Service {
             }
             routes.clone().oneshot(request)
         });
-        let mut builder = auto::Builder::new(TokioExecutor::new());
+        let mut builder = auto::Builder::new(RequestExecutor);
         builder
             .http1()
             .timer(TokioTimer::new())

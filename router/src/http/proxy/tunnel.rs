@@ -52,7 +52,7 @@ pub(super) fn accept(
 impl Tunnel {
     /// Starts the task that copies the bytes; `record` ends with it.
     pub(super) fn spawn(self, worker: Rc<Worker>, client: Rc<Client>, record: Record) {
-        tokio::task::spawn_local(self.run(worker, client, record));
+        tokio::task::spawn_local(host::bugs::contain(self.run(worker, client, record)));
     }
 
     async fn run(self, worker: Rc<Worker>, client: Rc<Client>, mut record: Record) {
