@@ -24,6 +24,7 @@ pub mod digest;
 pub mod fetched_language;
 pub mod forge;
 pub mod frames;
+pub mod freeze;
 pub mod id;
 pub mod image;
 pub mod instance;

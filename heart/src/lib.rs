@@ -24,6 +24,7 @@
 
 pub mod config;
 pub mod crash_point;
+mod freeze;
 pub mod last_output;
 pub mod local;
 mod one_off;

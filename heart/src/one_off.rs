@@ -16,7 +16,7 @@ use bytes::Bytes;
 use common::api::runs::{HeartRun, RunEnd, Terminal, TerminalSize};
 use common::assignment::AssignedInstance;
 use common::frames::{FrameKind, Frames, frame};
-use common::instance::Failure;
+use common::instance::{Failure, FailureCode};
 use futures_util::{Stream, StreamExt as _};
 use host::remove_if_present;
 use nix::pty::{Winsize, openpty};
@@ -132,14 +132,12 @@ async fn carry_out(
     } else if beside.is_none() {
         executor.make_directory(&assigned, cancelled).await?;
     }
-    let streams = match &terminal {
-        Some(terminal) => of_terminal(terminal),
-        None => of_pipes(),
-    };
-    let (theirs, ours) = streams.map_err(|error| {
-        let text = format!("could not create pipes or a terminal: {error}");
-        crate::failure::failure(common::instance::FailureCode::LaunchFailed, text)
-    })?;
+    let freezer = is_delegated.then(|| crate::freeze::offer(executor, &mut assigned));
+    let _freezer = freezer
+        .transpose()
+        .map_err(not_started("create its socket"))?;
+    let streams = terminal.as_ref().map_or_else(of_pipes, of_terminal);
+    let (theirs, ours) = streams.map_err(not_started("create pipes or a terminal"))?;
     let held_back = terminal.as_ref().map_or(LIFE, |_| HELD_BACK);
     if let Some(terminal) = terminal {
         assigned.env.insert("TERM".to_owned(), terminal.kind);
@@ -147,10 +145,9 @@ async fn carry_out(
     let directory = executor.directories.instance(assigned.id);
     let secrets = environment::secrets_of(&assigned);
     let masks = tokio::task::spawn_blocking(move || Masks::of(secrets.masked()).map(Arc::new));
-    let masks = masks.await.map_err(|error| {
-        let text = format!("could not prepare the masking of secrets: {error}");
-        crate::failure::failure(common::instance::FailureCode::LaunchFailed, text)
-    })?;
+    let masks = masks
+        .await
+        .map_err(not_started("prepare the masking of secrets"))?;
     let one_off = OneOff {
         command,
         streams: theirs,
@@ -182,6 +179,15 @@ async fn carry_out(
     // Keep the command's input open until here: otherwise, a program could mistake half of a dump for a complete one.
     drop(fed);
     Ok(end_of(&directory.run()))
+}
+
+fn not_started<E: std::fmt::Display>(action: &str) -> impl FnOnce(E) -> Failure {
+    move |error| {
+        crate::failure::failure(
+            FailureCode::LaunchFailed,
+            format!("could not {action}: {error}"),
+        )
+    }
 }
 
 /// Waits until a process has ended and all of its output has been sent.

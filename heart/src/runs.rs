@@ -18,6 +18,7 @@ use tokio::io::unix::AsyncFd;
 use crate::crash_point::{Crash, CrashPoint};
 use crate::ending::NOTED;
 use crate::failure::{failure, failure_of};
+use crate::freeze::StartLocks;
 use crate::shim::{
     self, ProcessIdentity, ProcessRecord, SpawnError, Spawner, Specification, Started, diagnosis,
 };
@@ -35,6 +36,8 @@ const CALL_OFF_TRIES: usize = 3;
 #[derive(Clone, Debug)]
 pub(crate) struct Runs {
     spawner: Arc<Spawner>,
+    /// Delays starts during a freeze.
+    pub(crate) starts: StartLocks,
     crash: Crash,
 }
 
@@ -43,6 +46,7 @@ impl Runs {
     pub(crate) fn new(shim_program: PathBuf, crash: Crash) -> Self {
         Self {
             spawner: Arc::new(Spawner::new(shim_program, vec!["shim".into()])),
+            starts: StartLocks::default(),
             crash,
         }
     }
@@ -60,6 +64,10 @@ impl Runs {
         specification: Specification,
         run_directory: PathBuf,
     ) -> Result<ProcessRecord, Failure> {
+        let _unfrozen = match specification.data_directory() {
+            Some(data) => Some(self.starts.of(data).read_owned().await),
+            None => None,
+        };
         let spawner = Arc::clone(&self.spawner);
         let crash = self.crash;
         let launched = tokio::task::spawn_blocking(move || {

@@ -31,6 +31,7 @@ pub mod log;
 mod binary;
 mod fork;
 mod forwarder;
+mod frozen;
 mod init;
 mod interfaces;
 mod launch;
@@ -56,6 +57,7 @@ use std::process::ExitCode;
 use rustix::process::{Signal, pidfd_send_signal};
 
 pub use crate::clock::BootTime;
+pub(crate) use frozen::FrozenProcesses;
 pub(crate) use interfaces::{INTERFACE_PREFIX, SUBNET, find_tool, run_tool};
 pub use lease::{Lease, LeaseFile};
 pub use log::LogLimits;
@@ -79,6 +81,13 @@ pub(crate) use tree::{VANISH_LIMIT, pause};
 /// could be written, or if standard input is not a spawner's.
 #[must_use]
 pub fn main() -> ExitCode {
+    if std::env::args_os()
+        .nth(2)
+        .is_some_and(|word| word == frozen::GUARD)
+    {
+        frozen::guard();
+        return ExitCode::SUCCESS;
+    }
     match server::serve(rustix::stdio::stdin()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(_) => ExitCode::FAILURE,

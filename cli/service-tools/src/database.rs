@@ -48,7 +48,9 @@ impl Database {
             | ClientTask::Swap
             | ClientTask::Discard
             | ClientTask::Pack
-            | ClientTask::Unpack => false,
+            | ClientTask::Unpack
+            | ClientTask::Send
+            | ClientTask::Receive => false,
         }
     }
 
@@ -65,7 +67,9 @@ impl Database {
             | ClientTask::Swap
             | ClientTask::Discard
             | ClientTask::Pack
-            | ClientTask::Unpack => Err(failed("the service is not a directory")),
+            | ClientTask::Unpack
+            | ClientTask::Send
+            | ClientTask::Receive => Err(failed("the service is not a directory")),
             ClientTask::Export => export::export(self),
             ClientTask::Backup => export::back_up(self),
             ClientTask::Import => import::import(self),

@@ -1,13 +1,15 @@
 //! Backups, restores and imports of a directory service.
 //!
 //! ```text
-//! backup, export     copies of SQLite databases, all other files ─► tar ─► gzip ─► standard output
+//! backup             a copy of one moment, which is then exported
+//! export             copies of SQLite databases, all other files ─► tar ─► gzip ─► standard output
 //! restore, import    standard input ─► unpacked next to the live files, checked ─► renamed into place
 //! ```
 
 mod archive;
 mod kept;
 mod merge;
+mod moment;
 mod sqlite;
 
 use std::fs;
@@ -16,6 +18,8 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use common::api::backups::FileConsistency;
+use common::freeze::SOCKET_VARIABLE;
 use host::remove_if_present;
 
 use self::archive::Part;
@@ -36,7 +40,8 @@ pub(super) fn run(task: ClientTask, path: &Path, beside: &DataBeside) -> Result<
             let error = Command::new("bash").current_dir(path).exec();
             Err(failed(format!("could not start bash: {error}")))
         }
-        (ClientTask::Export | ClientTask::Backup, ..) => back_up(path),
+        (ClientTask::Export, ..) => export(path),
+        (ClientTask::Backup, ..) => back_up(path),
         (ClientTask::Import, ..) => import(path),
         (ClientTask::Restore, _, Some(number)) => {
             let files = open(path)?;
@@ -64,38 +69,72 @@ pub(super) fn run(task: ClientTask, path: &Path, beside: &DataBeside) -> Result<
         (ClientTask::Load | ClientTask::Swap | ClientTask::Discard, ..) => {
             Err(failed("`--with` and `--keep` must choose the files"))
         }
-        (ClientTask::Pack | ClientTask::Unpack | ClientTask::Url | ClientTask::Connect, ..) => Err(
-            failed("the service is a directory: use `pm service export` and `import`"),
-        ),
+        (
+            ClientTask::Pack
+            | ClientTask::Unpack
+            | ClientTask::Send
+            | ClientTask::Receive
+            | ClientTask::Url
+            | ClientTask::Connect,
+            ..,
+        ) => Err(failed(
+            "the service is a directory: use `pm service export` and `import`",
+        )),
     }
 }
 
-/// Packs or unpacks all directories of an application, and the files that restores replaced.
+/// Sends or receives all directories of an application, and the files that restores replaced.
 pub(super) fn run_all(task: ClientTask, paths: &[PathBuf]) -> Result<(), ToolError> {
     let first = paths.first();
     let first = first.ok_or_else(|| failed("the application has no directory service"))?;
     let replaced = open(first)?.all_replaced();
     let arriving = replaced.join(ARRIVING);
     remove_if_present(&arriving).map_err(not_replaced)?;
-    if task == ClientTask::Unpack {
-        fs::create_dir(&arriving).map_err(not_replaced)?;
-        unpack(&arriving)?;
-        return arrive(&arriving, paths);
+    if let ClientTask::Unpack | ClientTask::Receive = task {
+        let received = receive(task, &arriving, paths);
+        let removed = remove_if_present(&arriving).map_err(not_replaced);
+        return received.and(removed);
     }
     let mut parts: Vec<Part> = paths.iter().filter_map(|path| Part::named(path)).collect();
-    let mut copies = Copies::new().map_err(not_copied)?;
-    for part in &parts {
-        // If a database is damaged, its files are moved unchanged.
-        copies.add_databases_of(part);
-    }
     parts.extend(Part::named(&replaced));
-    archive::pack(&parts, &copies, io::stdout().lock())?;
+    if task == ClientTask::Send {
+        let output = io::BufWriter::new(io::stdout().lock());
+        moment::stream::send(parts, io::stdin().lock(), output).map_err(not_copied)?;
+    } else {
+        // The application has stopped, so its databases need no copies.
+        archive::pack(
+            &parts,
+            &Copies::new().map_err(not_copied)?,
+            io::stdout().lock(),
+        )?;
+    }
     // The agent has been told to start nothing here. It must remember that even after a power cut, because another
     // machine will soon have the files.
     sync(&replaced).map_err(|error| failed(format!("could not write to the disk: {error}")))
 }
 
+/// The last line on standard error tells the leader how the files were read.
 fn back_up(path: &Path) -> Result<(), ToolError> {
+    let scratch = tempfile::tempdir().map_err(not_copied)?;
+    let copy = scratch.path().join("files");
+    let copied = if !super::directories()?.iter().any(|local| local == path) {
+        Err(io::Error::other("they are on shared storage"))
+    } else if std::env::var_os(SOCKET_VARIABLE).is_none() {
+        Err(io::Error::other("their node has no sandboxes"))
+    } else {
+        moment::copy(path, &copy)
+    };
+    let consistency = match copied {
+        Ok(frozen) => export(&copy).map(|()| FileConsistency::Frozen(frozen)),
+        Err(error) => {
+            drop(scratch);
+            export(path).map(|()| FileConsistency::Live(error.to_string()))
+        }
+    };
+    writeln!(io::stderr(), "{}", serde_json::json!(consistency?)).map_err(not_copied)
+}
+
+fn export(path: &Path) -> Result<(), ToolError> {
     let part = Part::all_of(path);
     let mut copies = Copies::new().map_err(not_copied)?;
     match copies.add_databases_of(&part).first() {
@@ -120,6 +159,16 @@ fn import(path: &Path) -> Result<(), ToolError> {
     })
 }
 
+fn receive(task: ClientTask, arriving: &Path, paths: &[PathBuf]) -> Result<(), ToolError> {
+    fs::create_dir(arriving).map_err(not_replaced)?;
+    if task == ClientTask::Unpack {
+        return unpack(arriving).and_then(|()| arrive(arriving, paths));
+    }
+    let copy = arriving.join("files");
+    moment::stream::receive(&copy, io::stdin().lock(), io::stdout()).map_err(not_copied)?;
+    arrive(&copy, paths)
+}
+
 /// Puts the files from another machine in place. They replace any that are left here from an earlier move.
 fn arrive(arriving: &Path, paths: &[PathBuf]) -> Result<(), ToolError> {
     let mut replaced = PathBuf::new();
@@ -135,7 +184,7 @@ fn arrive(arriving: &Path, paths: &[PathBuf]) -> Result<(), ToolError> {
         let moved = remove_if_present(&place).and_then(|()| carry(&directory.path(), &place));
         moved.map_err(not_replaced)?;
     }
-    remove_if_present(arriving).map_err(not_replaced)
+    sync(&replaced).map_err(not_replaced)
 }
 
 fn unpack(directory: &Path) -> Result<(), ToolError> {
@@ -177,7 +226,7 @@ fn tell_size(files: &KeptFiles, number: u64) -> Result<(), ToolError> {
 
 #[expect(clippy::needless_pass_by_value, reason = "as `map_err` gives it")]
 fn not_copied(error: io::Error) -> ToolError {
-    failed(format!("could not copy the SQLite databases: {error}"))
+    failed(format!("could not copy the files: {error}"))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "as `map_err` gives it")]

@@ -56,10 +56,14 @@ pub enum ClientTask {
     Swap,
     /// Delete kept data.
     Discard,
-    /// Write all directories of the application.
+    /// Write all directories of the application, for a node that has no `receive` yet.
     Pack,
     /// Replace them with those from standard input.
     Unpack,
+    /// Write all directories while the application runs, and their last changes when standard input ends.
+    Send,
+    /// Replace all directories with what `send` writes.
+    Receive,
     /// Print the service's URL.
     Url,
     /// Connect standard input and output to the server.
@@ -101,7 +105,7 @@ pub fn run(arguments: &ClientArguments) -> Result<(), ToolError> {
         beside,
     } = arguments;
     let task = *task;
-    if let ClientTask::Pack | ClientTask::Unpack = task {
+    if let ClientTask::Pack | ClientTask::Unpack | ClientTask::Send | ClientTask::Receive = task {
         return directory::run_all(task, &directories()?);
     }
     match (find(task, service.as_ref())?, beside.database.clone()) {

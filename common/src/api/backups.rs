@@ -111,3 +111,29 @@ impl TestRestore {
         )
     }
 }
+
+/// How the files of a backup were read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum FileConsistency {
+    /// They are of one moment. The application was frozen for this many milliseconds.
+    Frozen(Span),
+    /// They were read while the application could change them, for this reason.
+    Live(String),
+}
+
+impl FileConsistency {
+    /// A sentence for users.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        match self {
+            Self::Frozen(time) => format!(
+                "The files are of one moment: the application was frozen for {} ms.",
+                time.0
+            ),
+            Self::Live(reason) => format!(
+                "The files are not of one moment, because {reason}. SQLite databases among them are intact; other databases may not be."
+            ),
+        }
+    }
+}

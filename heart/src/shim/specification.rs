@@ -18,6 +18,7 @@ use super::record::{self, remove_if_present};
 use super::secrets::Secrets;
 use super::start_request::LaunchRequest;
 use super::streams::Streams;
+use crate::directories::Directories;
 use crate::sandbox::Sandbox;
 
 /// The file's name in the run directory.
@@ -71,6 +72,20 @@ pub(crate) struct StoredSpecification {
 }
 
 impl Specification {
+    /// The parent of the application's directories, if its sandbox shows any.
+    pub(crate) fn data_directory(&self) -> Option<&Path> {
+        let sandbox = self.sandbox.as_ref()?;
+        let all = Directories::new(sandbox.heart.clone()).all_data();
+        let volumes = sandbox.image.iter().flat_map(|image| &image.volumes);
+        let paths = sandbox
+            .mounts
+            .iter()
+            .map(|mount| &mount.outside)
+            .chain(volumes.map(|volume| &volume.store));
+        let mut paths = paths.flat_map(|path| path.ancestors());
+        paths.find(|path| path.parent() == Some(&all))
+    }
+
     /// The path on the node of what the application sees at `path`, which is absolute or relative to its directory.
     pub(super) fn outside(&self, path: &Path) -> PathBuf {
         let path = self.directory.join(path);

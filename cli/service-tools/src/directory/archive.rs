@@ -42,6 +42,10 @@ pub(super) struct Part {
 }
 
 impl Part {
+    pub(super) fn path(&self) -> PathBuf {
+        self.directory.join(&self.name)
+    }
+
     /// The content of a directory.
     pub(super) fn all_of(path: &Path) -> Self {
         Self {
@@ -155,7 +159,7 @@ fn option(name: &str, path: &Path) -> OsString {
 }
 
 /// Fails before the disk is full, because the application needs space too.
-fn check_room(disk: &File) -> Result<(), ToolError> {
+pub(super) fn check_room(disk: &File) -> Result<(), ToolError> {
     let found = fstatvfs(disk)
         .map_err(|error| failed(format!("could not measure the free disk space: {error}")))?;
     if found.f_bavail.saturating_mul(found.f_frsize) > DISK_KEPT_BYTES {

@@ -1,0 +1,114 @@
+//! Copies of one moment, as after a power cut, for backups and moves.
+//!
+//! ```text
+//! passes while the application runs ─► freeze ─► last pass ─► thaw ─► the copy gets its names, owners and modes
+//! ```
+//!
+//! Each pass of `tracker` passes on the blocks that have changed since the one before. `assembly` keeps them by file
+//! number, so that renaming and deleting need no work until the end. For a move, `stream` connects the two.
+
+mod assembly;
+pub(super) mod stream;
+mod tracker;
+
+use std::ffi::OsString;
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::time::Instant;
+
+use common::assignment::DISK_KEPT_BYTES;
+use common::freeze::{DONE, FREEZE_LIMIT, SOCKET_VARIABLE};
+use common::time::Span;
+use serde::{Deserialize, Serialize};
+
+use self::assembly::Assembly;
+use self::tracker::Tracker;
+use super::archive::Part;
+
+/// The unit in which changes are found. Its hash takes a two-thousandth of that in memory.
+const BLOCK_BYTES: u64 = 64 << 10;
+/// Freezes for one backup: the first may meet a burst of writes.
+const FREEZES_MAX: usize = 2;
+
+/// The position of changed bytes.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Block {
+    file: usize,
+    offset: u64,
+}
+
+/// A name in a directory, with everything but the bytes of its file.
+#[derive(Serialize, Deserialize)]
+struct Entry {
+    path: OsString,
+    /// The number of its file, which hard links share.
+    file: usize,
+    /// The type and the permissions.
+    mode: u32,
+    size: u64,
+    owner: (u32, u32),
+    /// Seconds and nanoseconds.
+    modified: (i64, i64),
+    /// The target of a symbolic link.
+    target: Option<OsString>,
+    attributes: Attributes,
+}
+
+/// The names and values of extended attributes, which include ACLs.
+type Attributes = Vec<(Vec<u8>, Vec<u8>)>;
+
+/// Copies a directory to `target`, and returns for how long the application was frozen. An error completes "because".
+pub(super) fn copy(live: &Path, target: &Path) -> io::Result<Span> {
+    // SQLite databases are copied once more, to check them.
+    let needed = host::directory_size(live)
+        .saturating_mul(2)
+        .saturating_add(DISK_KEPT_BYTES);
+    if target
+        .parent()
+        .and_then(host::free_bytes)
+        .is_some_and(|free| free < needed)
+    {
+        return Err(io::Error::other(
+            "their machine does not have twice their size free",
+        ));
+    }
+    let assembly = Assembly::new(target)?;
+    let mut write = |block, bytes: &[u8]| assembly.write(block, bytes);
+    let mut tracker = Tracker::new(vec![Part::all_of(live)]);
+    for _ in 0..FREEZES_MAX {
+        tracker.catch_up(&mut write)?;
+        let began = Instant::now();
+        let freeze = Freeze::begin();
+        let entries = tracker.pass(&mut write)?;
+        if freeze.and_then(Freeze::end).is_ok() {
+            let frozen = Span(u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX));
+            return assembly.finish(&entries).map(|()| frozen);
+        }
+    }
+    Err(io::Error::other(format!(
+        "their last changes could not be read within a freeze of {} s",
+        FREEZE_LIMIT.as_secs()
+    )))
+}
+
+/// A frozen application, which continues when this is dropped.
+struct Freeze(UnixStream);
+
+impl Freeze {
+    fn begin() -> io::Result<Self> {
+        let socket = std::env::var_os(SOCKET_VARIABLE).ok_or(io::ErrorKind::Unsupported)?;
+        let mut heart = UnixStream::connect(socket)?;
+        heart.read_exact(&mut [0])?;
+        Ok(Self(heart))
+    }
+
+    /// Fails if the application has continued already.
+    fn end(mut self) -> io::Result<()> {
+        self.0.write_all(&DONE)?;
+        self.0.read_exact(&mut [0])
+    }
+}
+
+#[cfg(test)]
+mod tests;
