@@ -88,6 +88,9 @@ pub(super) fn run_all(task: ClientTask, paths: &[PathBuf]) -> Result<(), ToolErr
     let first = paths.first();
     let first = first.ok_or_else(|| failed("the application has no directory service"))?;
     let replaced = open(first)?.all_replaced();
+    // The client of an aborted move may take a moment to end.
+    let lock = fs::File::open(&replaced).map_err(not_replaced)?;
+    lock.lock().map_err(not_replaced)?;
     let arriving = replaced.join(ARRIVING);
     remove_if_present(&arriving).map_err(not_replaced)?;
     if let ClientTask::Unpack | ClientTask::Receive = task {

@@ -75,7 +75,12 @@ pub(in crate::directory) fn receive(
                 output.flush()?;
             }
             Message::Entry(entry) => entries.push(entry),
-            Message::End => return assembly.finish(&entries),
+            // The input only ends if the sender has also flushed its own disk.
+            Message::End => {
+                return input
+                    .read_to_end(&mut bytes)
+                    .and_then(|_| assembly.finish(&entries));
+            }
         }
     }
 }
