@@ -121,15 +121,16 @@ pub(super) fn commands_inside(network: &Network) -> String {
     let mut commands = format!("link set lo up\naddress add {VISITOR}/32 dev lo\n");
     let (first, last) = network.instance_ports;
     let node = matches!(network.node, IpAddr::V4(_)).then(|| network.node.to_string());
+    // 6 is TCP. The name needs `/etc/protocols`, which a minimal Debian lacks.
     let neighbors = PRIVATE
         .iter()
         .copied()
         .chain(node.as_deref())
-        .map(|to| format!("{to} ipproto tcp dport {first}-{last}"));
+        .map(|to| format!("{to} ipproto 6 dport {first}-{last}"));
     // Clouds hand out the machine's credentials at the last address.
     for target in neighbors.chain([
         format!("{SUBNET}/16"),
-        "169.254.169.254 ipproto tcp dport 80".to_owned(),
+        "169.254.169.254 ipproto 6 dport 80".to_owned(),
     ]) {
         writeln!(commands, "rule add to {target} prohibit")
             .expect("writing to a String cannot fail");
