@@ -215,6 +215,7 @@ impl StepsShown {
 fn step_word(kind: JobKind, step: StepName) -> String {
     match (kind, step) {
         (JobKind::Delete, StepName::Package) => "backup".to_owned(),
+        _ if kind.is_about_data() => word(&kind),
         _ => word(&step),
     }
 }

@@ -102,6 +102,9 @@ fn ended(job: &Job, urls: &[String]) -> String {
             format!("Job {id} is done: version {version_number} is removed from its nodes.\n")
         }
         JobKind::Run => format!("Job {id} is done: the command ended with exit code 0.\n"),
+        JobKind::Backup | JobKind::Restore | JobKind::Move => {
+            return format!("Job {id} is done: the {} is complete.", word(&job.kind));
+        }
         JobKind::Delete => {
             format!("Job {id} is done: the application is deleted, and its hostnames are free.\n")
         }
@@ -126,6 +129,7 @@ async fn list(
         limit: Some(limit.into()),
         before: None,
         runs: Some(true),
+        data: Some(true),
     };
     let jobs = connection
         .client

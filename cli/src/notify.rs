@@ -3,8 +3,8 @@
 use clap::{Args, Subcommand};
 use common::api::NoQuery;
 use common::api::notifications::{
-    ADD, ChannelKind, ChannelScope, ChannelView, LIST, MailServerRequest, NewChannel, REMOVE,
-    SET_MAIL_SERVER, TEST,
+    ADD, ChannelKind, ChannelScope, ChannelView, HEARTBEAT, HeartbeatRequest, LIST,
+    MailServerRequest, NewChannel, REMOVE, SET_HEARTBEAT, SET_MAIL_SERVER, TEST,
 };
 use common::id::{ApplicationName, ChannelId, WorkspaceStub};
 use common::secret::Secret;
@@ -34,6 +34,15 @@ pub(crate) enum NotifyVerb {
     },
     /// Set the SMTP server that sends all email.
     MailServer(MailServerArguments),
+    /// Call an outside monitor every minute for as long as the cluster works.
+    Heartbeat {
+        /// The monitor's URL. If omitted, it is asked for, so that other users of this machine cannot see it.
+        #[arg(id = "monitor", value_name = "URL", value_parser = |text: &str| Ok::<_, String>(Secret::new(text.to_owned())))]
+        url: Option<Secret>,
+        /// End the heartbeat.
+        #[arg(long, conflicts_with = "monitor")]
+        off: bool,
+    },
 }
 
 /// Arguments of `pm notify add`.
@@ -84,8 +93,16 @@ pub(crate) async fn run(connection: &Connection, verb: &NotifyVerb) -> Result<()
         NotifyVerb::Add(arguments) => add(connection, arguments).await,
         NotifyVerb::List => {
             let channels = client.get(&LIST, (), &NoQuery {}).await;
+            // Only administrators may see it.
+            let heartbeat = client
+                .get(&HEARTBEAT, (), &NoQuery {})
+                .await
+                .ok()
+                .and_then(|one| one.receiver);
+            let heartbeat =
+                heartbeat.map(|host| format!("\nThe heartbeat calls {host} every minute."));
             output.result(&channels.map_err(connection.failed(LIST.action))?, |all| {
-                human(all)
+                human(all) + &heartbeat.unwrap_or_default()
             })
         }
         NotifyVerb::Test { channel } => {
@@ -104,6 +121,13 @@ pub(crate) async fn run(connection: &Connection, verb: &NotifyVerb) -> Result<()
             output.result(&json!({ "removed": channel }), |_| {
                 format!("Removed channel {channel}.")
             })
+        }
+        NotifyVerb::Heartbeat { off: true, .. } => set_heartbeat(connection, None).await,
+        NotifyVerb::Heartbeat { url, off: false } => {
+            let url = url
+                .clone()
+                .map_or_else(|| Secrets::new(SET_HEARTBEAT.action).ask("URL"), Ok)?;
+            set_heartbeat(connection, Some(url)).await
         }
         NotifyVerb::MailServer(arguments) => set_mail_server(connection, arguments).await,
     }
@@ -171,6 +195,28 @@ async fn set_mail_server(
         .result(&json!({ "url": request.url }), |_| {
             "Saved. Add a receiver with `pm notify add email ADDRESS`.".to_owned()
         })
+}
+
+async fn set_heartbeat(connection: &Connection, url: Option<Secret>) -> Result<(), CommandError> {
+    let is_on = url.is_some();
+    let set = connection
+        .client
+        .change(
+            &SET_HEARTBEAT,
+            (),
+            &HeartbeatRequest { url },
+            Some(&idempotency_key()?),
+        )
+        .await;
+    set.map_err(connection.failed(SET_HEARTBEAT.action))?;
+    let text = if is_on {
+        "The monitor has responded. The cluster calls it every minute: let it alert you after three minutes of silence."
+    } else {
+        "Ended the heartbeat."
+    };
+    connection
+        .output
+        .result(&json!({ "heartbeat": is_on }), |_| text.to_owned())
 }
 
 fn about(channel: &ChannelView) -> String {

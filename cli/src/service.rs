@@ -15,6 +15,7 @@ mod list;
 mod moving;
 mod recover;
 mod restore;
+mod sets;
 mod standby;
 mod store;
 mod transfer;
@@ -36,8 +37,11 @@ use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::run::{attend, terminal};
 
+pub(crate) use self::backup::follow as follow_order;
 pub(crate) use self::change::has_final_backup;
 pub(crate) use self::clone::copy_data;
+pub(crate) use self::restore::{describe_restore, order as order_restore};
+pub(crate) use self::sets::make_set;
 pub(crate) use self::standby::force as force_primary;
 pub(crate) use self::transfer::write_out;
 pub(crate) use self::tunnel::{Tunnel, explain_forwarding, output_of};
@@ -85,7 +89,7 @@ pub(crate) enum ServiceVerb {
     Rotate(ServiceTarget),
     /// Move a directory, or a database server that the cluster runs, to another node.
     ///
-    /// The service is down while it is copied. A database with a standby only pauses for a second.
+    /// It is copied while it runs, and then stops for the last changes. A database with a standby only pauses for a second.
     Move(moving::MoveArguments),
     /// Keep a second server of a managed PostgreSQL on another node, which takes over if the first one dies.
     Standby(standby::StandbyArguments),

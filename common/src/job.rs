@@ -26,6 +26,20 @@ pub enum JobKind {
     Delete,
     /// Run a one-off command.
     Run,
+    /// Back up a service.
+    Backup,
+    /// Restore the data of a service.
+    Restore,
+    /// Move the data of a service to another node.
+    Move,
+}
+
+impl JobKind {
+    /// True for work on the data of a service. Such a job has the one step `services`.
+    #[must_use]
+    pub const fn is_about_data(self) -> bool {
+        matches!(self, Self::Backup | Self::Restore | Self::Move)
+    }
 }
 
 /// The state of a job or step.
@@ -149,6 +163,8 @@ impl Job {
         };
         if self.kind == JobKind::Run {
             "its changes remain, and it is not run again automatically"
+        } else if self.kind.is_about_data() {
+            "the service keeps the data that it had"
         } else if self.kind == JobKind::Delete {
             "nothing was deleted"
         } else if has_begun(StepName::Release) {

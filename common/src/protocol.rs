@@ -27,8 +27,10 @@ impl ProtocolVersion {
     /// Adds restored data next to the old data, which is kept for a week; the origins of applications; and lost data
     /// that stays unavailable until it is restored or given up.
     pub const THIRD: Self = Self(3);
+    /// Adds jobs for backups, restores and moves, sets of backups, archives that outlive a failover, and the heartbeat.
+    pub const FOURTH: Self = Self(4);
     /// The version of this program.
-    pub const THIS: Self = Self::THIRD;
+    pub const THIS: Self = Self::FOURTH;
 
     /// True for the first version. It is omitted in messages, so that older programs can read them.
     #[must_use]

@@ -17,3 +17,14 @@ pub struct FilePart {
     /// The number of bytes.
     pub length: u64,
 }
+
+/// The replication slot that makes a server keep the log that may not be archived yet.
+pub const SLOT: &str = "paasmaker_archive";
+
+/// Parses a position such as `0/3000148`.
+#[must_use]
+pub fn position(text: &str) -> Option<u64> {
+    let (high, low) = text.split_once('/')?;
+    let half = |digits| u32::from_str_radix(digits, 16).ok().map(u64::from);
+    Some(half(high)? << 32 | half(low)?)
+}

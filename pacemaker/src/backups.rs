@@ -13,19 +13,22 @@
 //! has the same result as restoring once.
 
 mod archive;
-mod arrival;
+mod archive_index;
 pub(crate) mod bucket;
 mod chain;
 mod client;
 mod gzip;
+mod moves;
 mod recovery;
 mod restore;
 mod storage;
 mod test_restore;
 mod upgrade;
 mod upkeep;
+mod waiting;
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::assignment::PackageReference;
@@ -33,17 +36,20 @@ use common::id::{ApplicationId, NodeId, ServiceName};
 use common::manifest::service::Copies;
 use common::protocol::ProtocolVersion;
 use futures_util::{StreamExt as _, stream};
+use host::bugs::contain;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, NoteBackup};
+use pacemaker_core::records::backups::{BackupLocation, BackupReading};
 use pacemaker_core::services::DueBackup;
+use tokio::sync::oneshot;
 
+use self::waiting::{Turns, in_turn};
 use crate::blobs::Packages;
 use crate::duties::{AttemptOutcome, Duty};
 use crate::leader::Leader;
 use crate::one_off::OneOffs;
 use crate::raft::Proposer;
 use crate::services::Transfer;
-use pacemaker_core::records::backups::BackupLocation;
 
 pub(crate) use self::archive::Archiver;
 use self::client::output;
@@ -53,13 +59,12 @@ pub(crate) use self::storage::read;
 pub(crate) use self::test_restore::TestRestores;
 pub(crate) use self::upgrade::{OldDataDeletions, Upgrades};
 pub(crate) use self::upkeep::{BackupSchedule, Discards};
+pub(crate) use self::waiting::JobProgress;
 
 /// Attempts at an order before it fails: nodes and servers may be unavailable for a moment.
 const TRIES: u32 = 3;
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_secs(5);
-/// How long an empty server may take to start: seconds, unless a job of the application has to finish first.
-const SERVER_PATIENCE: Duration = Duration::from_secs(600);
 
 /// Carries out backup orders; clones share their state.
 #[derive(Clone, Debug)]
@@ -68,6 +73,7 @@ pub(crate) struct BackupKeeper {
     leader: Leader,
     one_offs: OneOffs,
     packages: Packages,
+    turns: Arc<Turns>,
 }
 
 /// Bytes that an order has stored.
@@ -76,6 +82,7 @@ struct StoredObject {
     place: BackupLocation,
     /// The size of the data in the service at that time, if known.
     restored_size: Option<u64>,
+    reading: Option<BackupReading>,
 }
 
 /// An order, and the nodes on which it has been tried.
@@ -96,8 +103,6 @@ impl Duty for BackupKeeper {
     /// The order's number, and whether this is the second half of a move.
     type Key = (ApplicationId, ServiceName, u64, bool);
     type Task = PendingOrder;
-    /// Each reads a whole database.
-    const AT_ONCE: usize = 2;
 
     fn due(&mut self, state: &State) -> Vec<(Self::Key, PendingOrder)> {
         let wanted = state.wanted_backups().into_iter();
@@ -106,10 +111,10 @@ impl Duty for BackupKeeper {
             let is_second = order.moves.is_some() && order.restore.is_some();
             let key = (due.application, service, order.order, is_second);
             let pending = PendingOrder {
+                is_half_done: order.is_switching(),
                 due,
                 tries: 0,
                 tried: Vec::new(),
-                is_half_done: false,
             };
             (key, pending)
         });
@@ -117,16 +122,28 @@ impl Duty for BackupKeeper {
     }
 
     async fn attempt(&self, pending: &mut PendingOrder) -> AttemptOutcome {
-        let due = &pending.due;
+        let (due, replica) = (&pending.due, &self.one_offs.replica);
         pending.tries += 1;
-        let outcome = self.carry_out((due, &mut pending.tried)).await;
+        let has_ended = |state: &State| {
+            state
+                .pending_order(due.application, &due.service, due.order.order)
+                .is_none()
+                .then_some(())
+        };
+        let outcome = tokio::select! {
+        biased;
+        () = replica.wait_for(has_ended) => {
+        self.abandon_move(due).await;
+        return AttemptOutcome::Done;
+        }
+        outcome = contain(self.carry_out((due, &mut pending.tried))) => outcome.flatten(),
+        };
         let failure = outcome.as_ref().err().map(io::Error::kind);
-        let swaps = (due.order.restore.is_some() && due.order.copy.is_none())
-            || due.order.import.is_some()
-            || due.order.moves.is_some();
+        let swaps =
+            (due.order.restore.is_some() && due.order.copy.is_none()) || due.order.import.is_some();
         pending.is_half_done = match failure {
             // Waiting for a machine that died during a backup would block the restore on another one.
-            _ if !swaps => false,
+            _ if !swaps || due.order.moves.is_some() => false,
             Some(io::ErrorKind::NotConnected | io::ErrorKind::TimedOut) => pending.is_half_done,
             failure => failure == Some(io::ErrorKind::Interrupted),
         };
@@ -159,83 +176,68 @@ impl BackupKeeper {
             leader: leader.clone(),
             one_offs: one_offs.clone(),
             packages: packages.clone(),
+            turns: Arc::default(),
         }
     }
 
     async fn record(&self, due: &DueBackup, outcome: io::Result<Option<StoredObject>>) {
-        if outcome.is_err() {
+        let has_failed = outcome.is_err();
+        if has_failed {
             self.clean_up(due).await;
         }
-        let is_told = self.one_offs.replica.read(State::protocol) >= ProtocolVersion::THIRD;
         let stored = outcome.as_ref().ok().and_then(Option::as_ref);
         let is_stored = stored.is_some();
-        let restored_size = stored.and_then(|stored| stored.restored_size);
+        let restored_size = stored
+            .and_then(|stored| stored.restored_size)
+            .filter(|_| self.has_protocol(ProtocolVersion::THIRD));
+        let reading = stored
+            .and_then(|stored| stored.reading.clone())
+            .filter(|_| self.has_protocol(ProtocolVersion::FOURTH));
         let outcome = outcome.map(|stored| stored.map(|stored| (stored.content, stored.place)));
-        let command = Command::NoteBackup(NoteBackup {
-            application: due.application,
-            service: due.service.clone(),
-            order: due.order.order,
-            restored_size: restored_size.filter(|_| is_told),
-            outcome: outcome.map_err(|error| error.to_string()),
-        });
-        self.note(command).await;
-        if is_stored {
+        let note = NoteBackup::of(due, outcome.map_err(|error| error.to_string()));
+        self.note(Command::NoteBackup(NoteBackup {
+            restored_size,
+            reading,
+            ..note
+        }))
+        .await;
+        if has_failed {
+            self.abandon_move(due).await;
+        } else if is_stored {
             self.trim_nightly(due).await;
         }
-        tokio::spawn(self.clone().sweep());
+        tokio::spawn(contain(self.clone().sweep()));
+    }
+
+    fn has_protocol(&self, protocol: ProtocolVersion) -> bool {
+        self.one_offs.replica.read(State::protocol) >= protocol
+    }
+
+    /// Proposes a command without which the work cannot continue.
+    async fn propose(&self, command: Command) -> io::Result<()> {
+        let applied = self
+            .proposer
+            .propose(command)
+            .await
+            .map_err(io::Error::other)?;
+        applied
+            .map(drop)
+            .map_err(|rejection| io::Error::other(rejection.message))
     }
 
     /// Tries an order once, and returns what was stored.
     async fn carry_out(&self, attempt: Attempt<'_>) -> io::Result<Option<StoredObject>> {
-        let due = attempt.0;
-        if let Some(moves) = due.order.moves {
-            if moves.has_arrived {
-                return self.arrive(due.application).await.map(|()| None);
-            }
-            self.still(due.application, moves.from).await?;
+        let (order, Turns { backups, restores }) = (&attempt.0.order, &*self.turns);
+        self.ready(attempt.0).await?;
+        if let Some(moves) = order.moves {
+            in_turn(restores, self.move_files(attempt, moves)).await
+        } else if let Some(object) = &order.adopts {
+            in_turn(restores, self.adopt(&object.place)).await.map(Some)
+        } else if order.restore.is_some() || order.import.is_some() {
+            in_turn(restores, self.restore(attempt)).await
+        } else {
+            in_turn(backups, self.make(attempt)).await.map(Some)
         }
-        if due.order.restore.is_some() {
-            self.server_runs(due).await?;
-        }
-        if let Some(object) = &due.order.adopts {
-            return self.adopt(&object.place).await.map(Some);
-        }
-        match (&due.order.restore, due.order.import) {
-            (None, None) => self.make(attempt).await.map(Some),
-            (Some(backup), _) if due.order.moves.is_some() => {
-                self.feed(attempt, &["unpack"], backup).await.map(|_| None)
-            }
-            _ => self.restore(attempt).await,
-        }
-    }
-
-    /// Resolves when no process of an application is running. If the node does not answer, this cannot be known.
-    async fn still(&self, application: ApplicationId, node: NodeId) -> io::Result<()> {
-        let look = |state: &State| {
-            if state.is_still(application) {
-                return Some(Ok(()));
-            }
-            let is_silent = state.is_silent(node);
-            is_silent.then(|| Err(io::Error::other("its machine does not answer")))
-        };
-        self.one_offs.replica.wait_for(look).await
-    }
-
-    /// Resolves when there is a server to restore to: that of a lost database first starts on another machine.
-    async fn server_runs(&self, due: &DueBackup) -> io::Result<()> {
-        let runs = |state: &State| {
-            let is_awaited = state.awaits_server(due.application, &due.service);
-            (!is_awaited).then_some(())
-        };
-        let starting = self.one_offs.replica.wait_for(runs);
-        let late = |_| {
-            let why =
-                "its new server did not start in time: `pm why` says more about the application";
-            io::Error::new(io::ErrorKind::TimedOut, why)
-        };
-        tokio::time::timeout(SERVER_PATIENCE, starting)
-            .await
-            .map_err(late)
     }
 
     /// Records a result. If that fails, the work is repeated later.
@@ -251,37 +253,30 @@ impl BackupKeeper {
 
     /// Makes a backup and stores it.
     async fn make(&self, attempt: Attempt<'_>) -> io::Result<StoredObject> {
-        let due = attempt.0;
-        let word = match due.order.moves {
-            Some(_) => "pack",
-            None => "backup",
+        let (due, began) = (attempt.0, self.one_offs.replica.now());
+        let transfer = Transfer::of(due.application, &due.service, &self.one_offs.means())?;
+        let size = transfer.size().await?;
+        let mut bytes = match transfer.copies() {
+            Copies::Nothing => stream::empty().boxed(),
+            Copies::Beginning | Copies::All => packed(transfer.export(None).await?),
         };
-        let transfer = self.transfer(due)?;
-        let copies = transfer.as_ref().map_or(Copies::Nothing, Transfer::copies);
-        let size = match &transfer {
-            Some(transfer) => transfer.size().await?,
-            None => None,
-        };
-        let first = match transfer {
-            Some(transfer) if copies != Copies::Nothing => packed(transfer.export(None).await?),
-            _ => stream::empty().boxed(),
-        };
-        let rest = match copies {
-            Copies::All => stream::empty().boxed(),
-            Copies::Nothing | Copies::Beginning => {
-                output(self.client(attempt, &[word], stream::empty()).await?)
-            }
-        };
-        let mut stored = self.store(due, first.chain(rest).boxed()).await?;
-        stored.restored_size = size.or(stored.restored_size);
-        Ok(stored)
-    }
-
-    /// Copies the service, unless it moves together with all files of its application.
-    fn transfer(&self, due: &DueBackup) -> io::Result<Option<Transfer>> {
-        if due.order.moves.is_some() {
-            return Ok(None);
+        let (report, mut consistency) = oneshot::channel();
+        if transfer.has_client() {
+            let client = self.client(attempt, &["backup"], stream::empty()).await?;
+            // Only the client of a directory has a report.
+            let at_end = |line: &str| {
+                report
+                    .send(serde_json::from_str(line).ok())
+                    .unwrap_or_default();
+            };
+            bytes = bytes.chain(output(client, at_end)).boxed();
         }
-        Transfer::of(due.application, &due.service, &self.one_offs.means()).map(Some)
+        let mut stored = self.store(due, bytes).await?;
+        stored.restored_size = size.or(stored.restored_size);
+        stored.reading = Some(BackupReading {
+            began,
+            consistency: consistency.try_recv().unwrap_or_default(),
+        });
+        Ok(stored)
     }
 }

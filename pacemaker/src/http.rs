@@ -98,10 +98,12 @@ use tower_http::request_id::{MakeRequestUuid, PropagateRequestIdLayer, SetReques
 use tower_http::trace::TraceLayer;
 
 use crate::authority::Authority;
+use crate::backups::BackupKeeper;
 use crate::blobs::{CronLogs, JobLogs, Packages};
 use crate::cluster_backup::BackupWriter;
 use crate::http::authentication::Gate;
 use crate::http::authentication::Guesses;
+
 pub(crate) use crate::http::authentication::{Attempts, TokenUses};
 pub(crate) use crate::http::certificates::Certificates;
 use crate::http::endpoint::Route;
@@ -220,6 +222,11 @@ impl Api {
     /// Proposes a command, and turns refusals and errors into failures.
     async fn propose(&self, command: Command) -> ApiResult<Outcome> {
         Ok(self.proposer.propose(command).await??)
+    }
+
+    /// Reads and stores the backups of services.
+    pub(crate) fn backups(&self) -> BackupKeeper {
+        BackupKeeper::new(&self.proposer, &self.leader, &self.one_offs, &self.packages)
     }
 
     /// Sends notifications.

@@ -74,6 +74,7 @@ mod sealing;
 mod services;
 mod spreading;
 mod ssh;
+mod standbys;
 mod start;
 mod statistics;
 mod task;

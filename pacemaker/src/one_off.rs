@@ -14,6 +14,7 @@ use http::StatusCode;
 use pacemaker_client::Connections;
 use pacemaker_client::tls::Tls;
 use pacemaker_core::command::Rejection;
+use pacemaker_core::instances::ClientPurpose;
 
 use crate::replica::Replica;
 use crate::sealing::{OpenError, Sealer};
@@ -97,13 +98,13 @@ impl OneOffs {
     /// Prepares an instance for the client of a service.
     pub(crate) fn draw_client(
         &self,
-        application: ApplicationId,
+        client: (ApplicationId, ClientPurpose),
         tried: &[NodeId],
     ) -> Result<(NodeId, AssignedInstance), NotRun> {
         let id = Self::number()?;
         let drawn = self
             .replica
-            .read(|state| state.one_off_client(application, id, tried));
+            .read(|state| state.one_off_client(client, id, tried));
         self.complete(drawn)
     }
 

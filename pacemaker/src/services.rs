@@ -18,7 +18,6 @@ mod redis;
 mod renewal;
 mod servers;
 mod shared_directory;
-mod standby;
 mod transfer;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,7 +47,7 @@ use pacemaker_core::records::services::Offer;
 pub(crate) use self::beside::{DataBeside, Swap};
 pub(crate) use self::postgres::wal::{LogState, WalReader};
 pub(crate) use self::providing::ServiceDuty;
-pub(crate) use self::standby::Standbys;
+pub(crate) use self::servers::password;
 pub(crate) use self::transfer::{Content, ImportTarget, Transfer};
 
 /// All providers.

@@ -18,8 +18,8 @@ use tokio_util::task::TaskTracker;
 
 use crate::autoscaling::Autoscaling;
 use crate::backups::{
-    Archiver, BackupKeeper, BackupSchedule, Discards, OldDataDeletions, Recoveries, TestRestores,
-    Upgrades,
+    Archiver, BackupKeeper, BackupSchedule, Discards, JobProgress, OldDataDeletions, Recoveries,
+    TestRestores, Upgrades,
 };
 use crate::blobs::{Blobs, CronLogs, Packages};
 use crate::certificates::{CertificateKeeper, RenewalInformation};
@@ -39,7 +39,7 @@ use crate::leader::LeaderLoop;
 use crate::membership::{MachineChecker, Members, StatusSource};
 use crate::metrics::Metrics;
 use crate::node_requests::NodeRequests;
-use crate::notifications::{Deliveries, Sources, Watching};
+use crate::notifications::{Deliveries, Sources, Watching, WorstCase};
 use crate::one_off::OneOffs;
 use crate::peer::{Credentials, Event, PeerAddress, Peers};
 use crate::peers::Pacemakers;
@@ -47,8 +47,9 @@ use crate::raft::{self, Proposer};
 use crate::replica::Replica;
 use crate::repositories::{AbandonedPreviews, Repositories};
 use crate::sealing::Sealer;
-use crate::services::{ServiceDuty, Standbys};
+use crate::services::ServiceDuty;
 use crate::spreading::Spreading;
+use crate::standbys::Standbys;
 use crate::statistics::Rounds;
 use crate::trials::Trials;
 use crate::{scraper, ssh, thread};
@@ -238,13 +239,10 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
     let logs = api.instance_logs.clone();
     tasks.spawn(logs.copy(proposer.clone(), stop.clone()));
     let repositories = Repositories::new(proposer, one_offs);
-    let backups = BackupKeeper::new(proposer, &api.leader, one_offs, &api.packages);
+
     let services = ServiceDuty::new(proposer, one_offs.means(), &api.job_logs);
     tasks.spawn(duties.clone().run(services));
-    tasks.spawn(duties.clone().run(Standbys {
-        proposer: proposer.clone(),
-        means: one_offs.means(),
-    }));
+
     tasks.spawn(duties.clone().run(api.image_updates.clone()));
     tasks.spawn(duties.clone().run(api.meter()));
     tasks.spawn(duties.clone().run(Expiries {
@@ -263,18 +261,13 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
     }));
     tasks.spawn(duties.clone().run(repositories.clone()));
     tasks.spawn(duties.clone().run(AbandonedPreviews(repositories)));
-    tasks.spawn(duties.clone().run(Upgrades(backups.clone())));
-    tasks.spawn(duties.clone().run(OldDataDeletions(backups.clone())));
-    tasks.spawn(duties.clone().run(backups.clone()));
-    tasks.spawn(duties.clone().run(Archiver::new(&backups)));
-    tasks.spawn(duties.clone().run(Recoveries(backups.clone())));
-    tasks.spawn(duties.clone().run(Discards(backups.clone())));
-    tasks.spawn(duties.clone().run(TestRestores(backups.clone())));
-    if let Some(writer) = api.backup_writer() {
-        let keeper = backups.clone();
-        tasks.spawn(duties.clone().run(ScheduledBackups { writer, keeper }));
-    }
-    tasks.spawn(duties.clone().run(BackupSchedule(backups)));
+    start_data_duties(tasks, api, &duties);
+    let worst_case = WorstCase {
+        proposer: proposer.clone(),
+        sender: api.sender(),
+    };
+    tasks.spawn(worst_case.clone().report_missing_leader(stop.clone()));
+    tasks.spawn(duties.clone().run(worst_case));
     let spreading = Spreading::new(proposer, &api.leader, &api.replica);
     tasks.spawn(duties.clone().run(spreading));
     tasks.spawn(
@@ -298,6 +291,32 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
     let certificates = CertificateKeeper::new(proposer, one_offs);
     tasks.spawn(duties.clone().run(RenewalInformation(certificates.clone())));
     tasks.spawn(duties.run(certificates));
+}
+
+/// Starts the duties that keep the data of services.
+fn start_data_duties(tasks: &mut JoinSet<()>, api: &Api, duties: &DutyLoop) {
+    let backups = api.backups();
+    tasks.spawn(duties.clone().run(Standbys {
+        proposer: api.proposer.clone(),
+        means: api.one_offs.means(),
+        backups: backups.clone(),
+    }));
+    tasks.spawn(duties.clone().run(JobProgress {
+        replica: Arc::clone(&api.replica),
+        logs: api.job_logs.clone(),
+    }));
+    tasks.spawn(duties.clone().run(Upgrades(backups.clone())));
+    tasks.spawn(duties.clone().run(OldDataDeletions(backups.clone())));
+    tasks.spawn(duties.clone().run(backups.clone()));
+    tasks.spawn(duties.clone().run(Archiver::new(&backups)));
+    tasks.spawn(duties.clone().run(Recoveries(backups.clone())));
+    tasks.spawn(duties.clone().run(Discards(backups.clone())));
+    tasks.spawn(duties.clone().run(TestRestores(backups.clone())));
+    if let Some(writer) = api.backup_writer() {
+        let keeper = backups.clone();
+        tasks.spawn(duties.clone().run(ScheduledBackups { writer, keeper }));
+    }
+    tasks.spawn(duties.clone().run(BackupSchedule(backups)));
 }
 
 fn node_requests(config: &Config) -> Result<NodeRequests, Error> {

@@ -16,6 +16,7 @@ use common::frames::{FrameKind, Frames, frame};
 use common::id::{ApplicationId, ApplicationName, NodeId, WorkspaceStub};
 use common::secret::Secret;
 use futures_util::{Stream, StreamExt as _, stream};
+use pacemaker_core::instances::ClientPurpose;
 use reqwest::Body;
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -136,14 +137,14 @@ impl OneOffs {
     /// input fails. It runs on a node that was not tried, if there is one.
     pub(crate) async fn run_client(
         &self,
-        application: ApplicationId,
+        client: (ApplicationId, ClientPurpose),
         tried: &mut Vec<NodeId>,
         arguments: Vec<String>,
         input: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
     ) -> Result<RunningTask, NotRun> {
-        let drawn = self.draw_client(application, tried);
+        let drawn = self.draw_client(client, tried);
         // All nodes have been tried, and may have recovered.
-        let drawn = drawn.or_else(|_| self.draw_client(application, &[]));
+        let drawn = drawn.or_else(|_| self.draw_client(client, &[]));
         let (node, mut assigned) = drawn?;
         tried.push(node);
         assigned.startup.clear();

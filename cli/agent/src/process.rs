@@ -134,11 +134,6 @@ mod tests {
         assert!(outcome.unwrap_err().to_string().contains("hit a bug"));
         assert!(host::bugs::recent().unwrap().contains("process.rs"));
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
 
     #[test]
     fn as_many_files_may_be_open_as_the_system_allows() {

@@ -1,5 +1,7 @@
 //! `pm cluster backup`: backs up the running cluster to a file or to the bucket.
 
+mod services;
+
 use std::fs::File;
 use std::io::{self, BufReader, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -47,6 +49,9 @@ pub(crate) struct BackupArguments {
     /// Choose another passphrase, for this backup and later ones.
     #[arg(long, conflicts_with_all = ["file", "list"])]
     new_passphrase: bool,
+    /// Do not back up the services first, but rely on their last backups.
+    #[arg(long, conflicts_with = "list")]
+    skip_services: bool,
 }
 
 const DOING: &str = "back up the cluster";
@@ -77,12 +82,15 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     let client = &connection.client;
     match &arguments.file {
-        Some(file) if arguments.writes_a_file() => return download(connection, file).await,
+        Some(file) if arguments.writes_a_file() => {
+            return download(connection, arguments, file).await;
+        }
         Some(_) if io::stdout().is_terminal() => {
             let why = "the data would fill the terminal: redirect it to a file with `>`";
             return Err(CommandError::new(code::USAGE, DOING, why));
         }
         Some(_) => {
+            services::prepare(connection, arguments).await?;
             let content = client.stream(&DOWNLOAD, (), None).await;
             return write_out(
                 connection,
@@ -104,7 +112,11 @@ pub(super) async fn run(
 }
 
 /// Replaces a file only with a backup that is complete and checked.
-async fn download(connection: &Connection, path: &Path) -> Result<(), CommandError> {
+async fn download(
+    connection: &Connection,
+    arguments: &BackupArguments,
+    path: &Path,
+) -> Result<(), CommandError> {
     let doing = format!("back up the cluster to {}", path.display());
     let failed = |error: io::Error| CommandError::file(&doing, &error);
     let directory = path.parent().filter(|parent| *parent != Path::new(""));
@@ -117,6 +129,7 @@ async fn download(connection: &Connection, path: &Path) -> Result<(), CommandErr
         ));
     }
     let mut partial = tempfile::NamedTempFile::new_in(directory).map_err(failed)?;
+    let lacks = services::prepare(connection, arguments).await?;
     let pieces = connection.client.stream(&DOWNLOAD, (), None).await;
     let mut pieces = pin!(pieces.map_err(connection.failed(&doing))?);
     while let Some(piece) = pieces.next().await {
@@ -129,8 +142,7 @@ async fn download(connection: &Connection, path: &Path) -> Result<(), CommandErr
     partial.as_file().sync_all().map_err(failed)?;
     partial.persist(path).map_err(|error| failed(error.error))?;
     host::sync_directory(directory).map_err(failed)?;
-    let result =
-        json!({ "file": path, "size": size, "missing_packages": backup.missing_packages() });
+    let result = json!({ "file": path, "size": size, "lacks": lacks, "missing_packages": backup.missing_packages() });
     connection.output.result(&result, |_| {
         format!(
             "Wrote and checked {} ({}). Keep it private: it has the key to all secrets.\n{}",
@@ -167,6 +179,7 @@ async fn order(connection: &Connection, arguments: &BackupArguments) -> Result<(
         passphrase: is_asked.then(ask).transpose()?,
         every: arguments.every,
     };
+    services::prepare(connection, arguments).await?;
     let ordered = connection
         .client
         .change(&ORDER, (), &request, Some(&idempotency_key()?))

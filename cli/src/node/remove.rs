@@ -33,6 +33,22 @@ pub(super) async fn run(
         .map_err(connection.failed(doing))
         // The error says whether the node must be drained first.
         .map_err(point_to_list)?;
+    // The cluster's status has the same advice, in case this pacemaker is the one that was removed.
+    let applications = if has_agreed {
+        connection.client.applications(None, None).await.ok()
+    } else {
+        None
+    };
+    for application in applications.iter().flatten() {
+        for service in &application.services {
+            if let Some(reason) = &service.missing {
+                connection.progress.line(&format!(
+                    "`{}` of `{}` is missing: {reason}.",
+                    service.name, application.name
+                ));
+            }
+        }
+    }
     connection.output.result(&json!({ "removed": node }), |_| {
         format!("Removed node {node}. Its certificate is refused from now on.")
     })
@@ -41,10 +57,13 @@ pub(super) async fn run(
 /// The data that is lost with the node, and what that means for applications.
 fn only_copies(node: NodeId, data: &[StoredData]) -> String {
     let rows = data.iter().map(|one| {
-        let backup = one.backup.as_ref().map_or_else(
-            || "none".to_owned(),
-            |backup| format!("{} ({})", ago(backup.at), bytes(backup.size)),
-        );
+        let backup = match (&one.fallback, &one.backup) {
+            (Some(copy), _) => {
+                format!("{} ({})", copy.at.map(ago).unwrap_or_default(), copy.name())
+            }
+            (None, Some(backup)) => format!("{} ({})", ago(backup.at), bytes(backup.size)),
+            (None, None) => "none".to_owned(),
+        };
         let application = format!("{} in {}", one.application, one.workspace);
         vec![application, one.service.to_string(), backup]
     });

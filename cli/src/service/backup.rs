@@ -10,7 +10,8 @@ use common::api::buckets::{ADOPT, AdoptRequest};
 use common::api::services::{
     BACK_UP, BackupPlan, DELETE_BACKUP, DOWNLOAD, OrderAccepted, OrderView, PLAN, PlanRequest,
 };
-use common::id::{ApplicationId, ServiceName};
+use common::id::{ApplicationId, JobId, ServiceName};
+use host::printable;
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -25,6 +26,7 @@ use crate::value;
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
   pm service backup shop                       makes a backup now, in addition to the nightly ones
+  pm service backup shop --all                 makes one of each database and directory, as a set
   pm service backup shop --every 24 --keep 14  makes one every day, and keeps two weeks of them
   pm service backup shop --every 0             stops scheduled backups, including the nightly ones
   pm service backup shop --download 3 > 3.gz   writes backup 3 to a file
@@ -32,6 +34,9 @@ use crate::value;
 pub(crate) struct BackupArguments {
     #[command(flatten)]
     target: ServiceTarget,
+    /// Back up all databases and directories of the application as one set.
+    #[arg(long, conflicts_with_all = ["service", "every", "delete", "download", "adopt"])]
+    all: bool,
     /// Make a backup every so many hours; 0 stops this.
     #[arg(long, value_name = "HOURS", value_parser = value::count)]
     every: Option<u32>,
@@ -60,6 +65,9 @@ pub(super) async fn run(
     arguments: &BackupArguments,
 ) -> Result<(), CommandError> {
     let target = &arguments.target;
+    if arguments.all {
+        return super::sets::back_up(connection, &target.application).await;
+    }
     let doing = format!("back up a service of `{}`", target.application);
     let (application, service) = find(connection, target, &doing).await?;
     let names = (application.id, service.name.clone());
@@ -112,15 +120,27 @@ pub(super) async fn run(
     )
     .await?;
     let made = service.backups.iter().max_by_key(|backup| backup.number);
-    connection.output.result(&made, |made| match made {
-        Some(backup) => format!(
-            "Made backup {} of `{}` ({}).",
-            backup.number,
-            service.name,
-            bytes(backup.size)
-        ),
-        None => "Made the backup, which newer ones have already replaced.".to_owned(),
-    })
+    connection
+        .output
+        .result(&made, |_| describe_newest(&service))
+}
+
+/// The message about a backup that was just made.
+pub(super) fn describe_newest(service: &ServiceView) -> String {
+    let Some(backup) = service.backups.iter().max_by_key(|backup| backup.number) else {
+        return "Made the backup, which newer ones have already replaced.".to_owned();
+    };
+    let consistency = backup
+        .consistency
+        .as_ref()
+        .map(|one| format!(" {}", printable(&one.describe())));
+    format!(
+        "Made backup {} of `{}` ({}).{}",
+        backup.number,
+        service.name,
+        bytes(backup.size),
+        consistency.unwrap_or_default()
+    )
 }
 
 async fn schedule(
@@ -178,8 +198,24 @@ pub(super) async fn wait_for_backup(
         .map(|_| ())
 }
 
+/// Shows the progress of a restore or a move until its job has ended. The caller reports a failure of the work.
+pub(super) async fn show_job(
+    connection: &Connection,
+    job: Option<JobId>,
+    action: &str,
+) -> Result<(), CommandError> {
+    let Some(job) = job else { return Ok(()) };
+    connection
+        .progress
+        .line(&format!("This is job {job}: `pm job abort {job}` ends it."));
+    match crate::follow::follow(connection, job, action).await {
+        Err(error) if error.code != code::JOB_FAILED => Err(error),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
 /// Waits until a task is done. It continues even if this command is interrupted.
-pub(super) async fn follow(
+pub(crate) async fn follow(
     connection: &Connection,
     names: (ApplicationId, &ServiceName),
     accepted: OrderAccepted,
@@ -220,7 +256,10 @@ pub(super) async fn wait_until(
             return Ok(service);
         }
         if !std::mem::replace(&mut is_spinning, true) {
-            connection.progress.spin(&format!("{doing} …"));
+            let job = service.job.map(|job| format!(" (job {job})"));
+            connection
+                .progress
+                .spin(&format!("{doing}{} …", job.unwrap_or_default()));
         }
         tokio::time::sleep_until(Instant::now() + ASK_INTERVAL).await;
     }

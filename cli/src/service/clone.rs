@@ -6,7 +6,7 @@ use common::id::{ApplicationName, ServiceName, WorkspaceStub};
 
 use super::backup::make_temporary;
 use super::choose;
-use super::restore::{Service, order, replace, restart};
+use super::restore::{Service, order, replace};
 use crate::confirm;
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
@@ -125,11 +125,6 @@ pub(crate) async fn copy_data(
         )
         .await?;
     }
-    if services
-        .iter()
-        .any(|one| one.kind.as_ref().unwrap_or(&one.plugin).as_str() == FILESYSTEM)
-    {
-        restart(connection, target).await?;
-    }
+
     Ok(())
 }

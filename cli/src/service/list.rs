@@ -221,8 +221,38 @@ fn server_lines(application: &ApplicationView, service: &ServiceView) -> Vec<Str
                 .map(|why| format!("problem  {}", printable(why))),
         );
     }
-    let cost = service.cost_of_loss(&typed_application(application));
-    lines.extend(cost.map(|cost| format!("standby  none. {cost}")));
+    for copy in service.best_copies() {
+        let age = copy
+            .at
+            .map(|at| format!(" of {}", ago(at)))
+            .unwrap_or_default();
+        lines.push(format!(
+            "copy     {}{age}, {}",
+            copy.name(),
+            copy.describe()
+        ));
+    }
+    lines.extend(service.risk.iter().map(|risk| format!("risk     {risk}")));
+    lines.extend(
+        service
+            .missing
+            .iter()
+            .map(|reason| format!("missing  {reason}")),
+    );
+    lines.extend(
+        service
+            .job
+            .map(|job| format!("job      {job} is working on it: `pm job follow {job}`")),
+    );
+    let consistency = service
+        .backups
+        .first()
+        .and_then(|backup| Some((backup.number, backup.consistency.as_ref()?)));
+    lines.extend(
+        consistency.map(|(number, one)| {
+            format!("files    Backup {number}: {}", printable(&one.describe()))
+        }),
+    );
     if let Some(upgrade) = &service.upgraded {
         lines.push(format!("version  {}", super::upgrade::in_words(upgrade)));
     }

@@ -4,7 +4,7 @@ use clap::Args;
 use common::api::services::{MOVE, MoveRequest};
 use serde_json::json;
 
-use super::backup::follow;
+use super::backup::{follow, show_job};
 use super::{ServiceTarget, find};
 use crate::confirm;
 use crate::connection::{Connection, idempotency_key};
@@ -42,7 +42,7 @@ pub(super) async fn run(
             None => format!("`{}`, with all its directories,", application.name),
         };
         let happens = format!(
-            "{what} is down while its data is copied to node {to}. This takes seconds to minutes, depending on the size."
+            "{what} is copied to node {to} while it runs. Then it is down for some seconds, while the last changes follow."
         );
         let command = format!("service move {} {name} --to {to}", application.name);
         let sure = without_asking(&command, &application.workspace);
@@ -56,6 +56,7 @@ pub(super) async fn run(
         .change(&MOVE, names, &body, Some(&key))
         .await;
     let accepted = accepted.map_err(connection.failed(doing.clone()))?;
+    show_job(connection, accepted.job, &doing).await?;
     follow(connection, (application.id, name), accepted, &doing).await?;
     connection.output.result(&json!({ "node": to }), |_| {
         format!("Moved `{name}` to node {to}.")

@@ -11,6 +11,7 @@ use jiff::Zoned;
 use jiff::civil::{DateTime, Time};
 use tokio::time::Instant;
 
+use super::backup::show_job;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
 use crate::output::ago;
@@ -41,7 +42,7 @@ pub(super) async fn run(
         return Err(error.next("restore a backup instead, without `--to`"));
     };
     let to = match typed {
-        LATEST => last.until,
+        LATEST => archive.latest.unwrap_or(last.until),
         _ => parse(typed, &Zoned::now())
             .map_err(|why| CommandError::new(code::USAGE, &doing, why))?,
     };
@@ -59,7 +60,7 @@ pub(super) async fn run(
         local(to),
         ago(to)
     ));
-    progress.spin("replaying the log …");
+    show_job(connection, look().await?.job, &doing).await?;
     loop {
         let recovery = look().await?.recovery.filter(|recovery| recovery.to == to);
         let why = "another recovery has started since: `pm service show` lists the backups";
@@ -107,7 +108,15 @@ pub(super) fn in_lines(archive: &ArchiveView) -> Vec<String> {
         .failure
         .iter()
         .map(|why| format!("archiving fails: {why}"));
-    let lines = [state].into_iter().chain(failure);
+    let neighbors = archive.windows.iter().zip(archive.windows.iter().skip(1));
+    let holes = neighbors.map(|(before, after)| {
+        format!(
+            "a hole from {} to {}",
+            local(before.until),
+            local(after.from)
+        )
+    });
+    let lines = [state].into_iter().chain(holes).chain(failure);
     lines.map(|line| format!("archive  {line}")).collect()
 }
 

@@ -7,17 +7,18 @@ use std::path::PathBuf;
 
 use clap::Args;
 use common::api::applications::{ApplicationView, RESTART, ServiceView};
-use common::api::services::{BackupView, Origin, RESTORE, RestoreRequest};
+use common::api::data_copies::DataCopy;
+use common::api::services::{BackupView, Origin, RESTORE, RestoreRequest, RestoredData};
 use common::id::ServiceName;
 use common::manifest::service::FILESYSTEM;
 use serde_json::json;
 
-use super::backup::{follow, wait_for_backup};
+use super::backup::{follow, show_job, wait_for_backup};
 use super::{ServiceTarget, choose, copy, find, recover, upload};
 use crate::confirm;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
-use crate::output::ago;
+use crate::output::{ago, local};
 use crate::suggestion::{typed_application, without_asking};
 
 /// Arguments of `pm service restore`.
@@ -32,7 +33,7 @@ use crate::suggestion::{typed_application, without_asking};
 pub(crate) struct RestoreArguments {
     #[command(flatten)]
     pub(super) target: ServiceTarget,
-    /// The number of the backup, as in `pm service show` [default: the latest].
+    /// The number of the backup, as in `pm service show` [default: the latest, or the newest copy of lost data].
     #[arg(long, value_name = "NUMBER")]
     backup: Option<u64>,
     /// Restore a file that `pm service backup --download` or `pm service export` has written.
@@ -47,6 +48,9 @@ pub(crate) struct RestoreArguments {
     /// Replace the live data with a copy; its name may be omitted if there is only one.
     #[arg(long, value_name = "COPY", num_args = 0..=1, conflicts_with_all = ["backup", "file"])]
     swap: Option<Option<ServiceName>>,
+    /// Restore a set that `pm service backup --all` has made: the last complete one, or with `--all=3`, set 3.
+    #[arg(long, value_name = "SET", num_args = 0..=1, require_equals = true, conflicts_with_all = ["service", "backup", "file", "to", "into", "swap", "empty"])]
+    all: Option<Option<u64>>,
     /// Start without data, if the data was lost with its machine.
     #[arg(long, conflicts_with_all = ["backup", "file", "into", "swap"])]
     pub(super) empty: bool,
@@ -63,6 +67,25 @@ pub(super) async fn run(
     arguments: &RestoreArguments,
 ) -> Result<(), CommandError> {
     let doing = format!("restore a service of `{}`", arguments.target.application);
+    let RestoreArguments {
+        target,
+        backup,
+        file,
+        to,
+        into,
+        swap,
+        all,
+        ..
+    } = arguments;
+    if let Some(set) = all {
+        return super::sets::restore(connection, arguments, *set).await;
+    }
+    if backup.is_none() && file.is_none() && to.is_none() && into.is_none() && swap.is_none() {
+        let service = find(connection, target, &doing).await?;
+        if service.1.missing.is_some() {
+            return recover_lost(connection, arguments, &service).await;
+        }
+    }
     let (source, backup) = choose_backup(connection, arguments, &doing).await?;
     let into = arguments.into.as_ref().filter(|_| arguments.swap.is_none());
     let target = match into {
@@ -96,6 +119,82 @@ pub(super) async fn run(
         None => format!("Restored backup {}", backup.number),
     };
     replace(connection, &target, (&source, backup.number), &restored).await
+}
+
+/// Restores lost data from the source that the cluster chooses.
+async fn recover_lost(
+    connection: &Connection,
+    arguments: &RestoreArguments,
+    (application, service): &Service,
+) -> Result<(), CommandError> {
+    let (name, action) = (
+        &service.name,
+        format!("restore a service of `{}`", application.name),
+    );
+    if !arguments.yes {
+        let source = service
+            .sources()
+            .next()
+            .map_or_else(|| "its last backup".to_owned(), DataCopy::dated_name);
+        let happens = format!(
+            "The lost data of `{name}` of `{}` will be replaced with {source}.",
+            application.name
+        );
+        let sure = without_asking(
+            &format!("service restore {} {name}", application.name),
+            &application.workspace,
+        );
+        confirm::ask(&happens, name.as_str(), &action, &sure)?;
+    }
+    let after = order(
+        connection,
+        (application, name),
+        &RestoreRequest::default(),
+        &action,
+    )
+    .await?;
+    let source = restored(&after);
+    let backup = source.map_or_else(
+        || service.backups.first().map(|one| one.number),
+        |one| one.backup,
+    );
+    let result =
+        json!({ "backup": backup, "replaced": replaced(&after), "at": source.map(|one| one.at) });
+    connection
+        .output
+        .result(&result, |_| describe_restore(application, &after))
+}
+
+/// The source of the restore that has just ended. Clusters of protocol version 3 do not report it.
+fn restored(service: &ServiceView) -> Option<RestoredData> {
+    service.ended.as_ref()?.restored
+}
+
+fn describe_time(service: &ServiceView) -> String {
+    restored(service)
+        .map(|source| {
+            format!(
+                " The data is from {} ({}).",
+                local(source.at),
+                ago(source.at)
+            )
+        })
+        .unwrap_or_default()
+}
+
+/// The message about a restore whose source the cluster has chosen.
+pub(crate) fn describe_restore(application: &ApplicationView, service: &ServiceView) -> String {
+    let source = match restored(service).map(|source| source.backup) {
+        Some(Some(number)) => format!("backup {number}"),
+        Some(None) => "the archive".to_owned(),
+        None => "the last backup".to_owned(),
+    };
+    format!(
+        "Restored {source} into `{}` of `{}`.{}",
+        service.name,
+        application.name,
+        describe_time(service)
+    )
 }
 
 /// The service, and the backup that the arguments name.
@@ -152,22 +251,21 @@ pub(super) async fn replace(
         ..RestoreRequest::default()
     };
     let after = order(connection, (application, name), &request, &doing).await?;
-    if after.is_used && after.kind.as_ref().unwrap_or(&after.plugin).as_str() == FILESYSTEM {
-        restart(connection, application).await?;
-    }
+
     let replaced = replaced(&after).filter(|number| Some(*number) != replaced(service));
-    let result = json!({ "backup": backup, "replaced": replaced });
+    let result =
+        json!({ "backup": backup, "replaced": replaced, "at": restored(&after).map(|one| one.at) });
     connection.output.result(&result, |_| {
         let typed = typed_application(application);
         let undo = replaced.map(|number| {
             format!(" The replaced data is kept for a week: `pm service restore {typed} {name} --backup {number}` restores it.")
         });
-        format!("{done} into `{name}` of `{}`.{}", application.name, undo.unwrap_or_default())
+        format!("{done} into `{name}` of `{}`.{}{}", application.name, describe_time(&after), undo.unwrap_or_default())
     })
 }
 
 /// Orders a restore, and returns the service when that is done.
-pub(super) async fn order(
+pub(crate) async fn order(
     connection: &Connection,
     (application, service): (&ApplicationView, &ServiceName),
     request: &RestoreRequest,
@@ -179,11 +277,21 @@ pub(super) async fn order(
         .client
         .change(&RESTORE, names, request, Some(&key));
     let accepted = accepted.await.map_err(connection.failed(doing))?;
-    follow(connection, (application.id, service), accepted, doing).await
+    let job = accepted.job;
+    show_job(connection, job, doing).await?;
+    let after = follow(connection, (application.id, service), accepted, doing).await?;
+    let has_new_files = after.is_used
+        && request.copy.is_none()
+        && after.kind.as_ref().unwrap_or(&after.plugin).as_str() == FILESYSTEM;
+    if has_new_files && job.is_none() && restored(&after).is_none() {
+        restart(connection, application).await?;
+    }
+    Ok(after)
 }
 
-/// Restarts an application, because processes with an old file open would keep writing to that.
-pub(super) async fn restart(
+/// Restarts an application, because processes with an old file open would keep writing to that. From protocol version 4
+/// on, the cluster does this itself.
+async fn restart(
     connection: &Connection,
     application: &ApplicationView,
 ) -> Result<(), CommandError> {

@@ -83,6 +83,9 @@ struct StoreOutput {
 
 fn in_words(stored: &StoreOutput) -> String {
     let place = match &stored.view.url {
+        Some(url) if stored.view.keeps_versions => format!(
+            "Backups are kept in {url}.\nnotice: this bucket keeps deleted objects as old versions, which are billed. Add a lifecycle rule that removes them: `NoncurrentVersionExpiration`, or at Backblaze B2, `daysFromHidingToDeleting`."
+        ),
         Some(url) => format!("Backups are kept in {url}."),
         None => "Pacemakers keep the backups, up to 1 GiB each.".to_owned(),
     };

@@ -1,7 +1,7 @@
 //! `pm up --restore`: recreates a cluster on new machines.
 //!
 //! The first one gets the state, and becomes a new node. Once the others have joined, the old nodes are removed, and
-//! the services whose data they had are restored from their last backups.
+//! the services whose data they had are restored from their newest copies.
 
 mod services;
 
@@ -102,7 +102,7 @@ impl Restore {
             return Ok(());
         }
         let happens = format!(
-            "The cluster will be as it was {}. Those of its {} machines that do not respond will be removed, and their data restored from the last backups.",
+            "The cluster will be as it was {}. Those of its {} machines that do not respond will be removed, and their data restored from the newest copies.",
             ago(self.backup.made()),
             self.nodes().len()
         );

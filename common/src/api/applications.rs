@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::backups::TestRestore;
+use super::data_copies::DataCopy;
 use super::services::{BackupPlan, BackupView, EndedOrder, FailingBackup, OrderView};
 use super::upgrades::UpgradeView;
 use super::{Endpoint, FailingCron, Json, NoQuery};
@@ -351,9 +352,38 @@ pub struct ServiceView {
     /// The standby of its managed server, if one is wanted or is being removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standby: Option<super::standby::StandbyView>,
+    /// The copies of its data: the current ones, and then the others in the order in which a recovery prefers them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copies: Vec<DataCopy>,
+    /// What the loss of its machine would cost, and the commands that help.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub risk: Option<String>,
+    /// The job that is working on its data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<JobId>,
 }
 
 impl ServiceView {
+    /// The copies that can be restored, best first.
+    pub fn sources(&self) -> impl Iterator<Item = &DataCopy> {
+        self.copies.iter().filter(|copy| copy.at.is_some())
+    }
+
+    /// The best copy of each kind in each location.
+    #[must_use]
+    pub fn best_copies(&self) -> Vec<&DataCopy> {
+        let mut best: Vec<&DataCopy> = Vec::new();
+        for copy in &self.copies {
+            if best
+                .iter()
+                .all(|other| (other.kind, &other.nodes) != (copy.kind, &copy.nodes))
+            {
+                best.push(copy);
+            }
+        }
+        best
+    }
+
     /// True for a directory on storage that all nodes mount.
     #[must_use]
     pub fn is_shared_directory(&self) -> bool {
@@ -539,35 +569,5 @@ impl From<&crate::application::ServiceSpec> for SuggestedService {
             plugin: spec.plugin.clone(),
             env: env.collect(),
         }
-    }
-}
-
-impl ServiceView {
-    /// The cost of losing the machine of a managed server that has no standby, and how to recover. `application` is the
-    /// name with its options, as typed in a command.
-    #[must_use]
-    pub fn cost_of_loss(&self, application: &str) -> Option<String> {
-        if self.server.is_none() || self.standby.is_some() {
-            return None;
-        }
-        let name = &self.name;
-        let is_postgres = self
-            .kind
-            .as_ref()
-            .is_some_and(|kind| kind.as_str() == POSTGRES);
-        let lost = if self.plan.is_none() && self.backups.is_empty() {
-            "all its data is lost, because it has no backups".to_owned()
-        } else {
-            let archive = if is_postgres { " or archived log" } else { "" };
-            format!(
-                "everything since the last backup{archive} is lost; `pm node remove` and `pm service restore {application} {name}` recover the rest"
-            )
-        };
-        let remedy = if is_postgres {
-            format!("`pm service standby {application} {name}` adds a standby")
-        } else {
-            "Only PostgreSQL can have a standby".to_owned()
-        };
-        Some(format!("If its machine is lost, {lost}. {remedy}."))
     }
 }

@@ -1,5 +1,7 @@
 //! Backups that are kept for a week instead of by a schedule, and test restores.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +32,65 @@ pub const UPLOAD: Endpoint<Service, NoQuery, Octets, Json<BackupUploaded>> = End
 .waits()
 .key(false)
 .role(UserRole::Developer);
+
+/// Back up all services of an application.
+pub const BACK_UP_SET: Endpoint<ApplicationId, NoQuery, Json<SetRequest>, Json<SetAccepted>> =
+    Endpoint::post(
+        "/v1/applications/{application}/backup-sets",
+        "back up the services",
+        "Back up all services of an application as one set: first the databases, then the files",
+    )
+    .answers(202)
+    .role(UserRole::Developer);
+
+/// Restore such a set.
+pub const RESTORE_SET: Endpoint<
+    ApplicationId,
+    NoQuery,
+    Json<RestoreSetRequest>,
+    Json<SetAccepted>,
+> = Endpoint::post(
+    "/v1/applications/{application}/backup-sets/restore",
+    "restore the services",
+    "Restore a set of backups; no data is replaced until all of them are loaded",
+)
+.answers(202)
+.role(UserRole::Developer);
+
+/// A request for a set of backups.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetRequest {
+    /// `true` before a backup of the cluster: busy and lost services are left out, and no other backup is displaced.
+    #[serde(default)]
+    pub is_for_cluster: bool,
+}
+
+/// A request to restore a set of backups.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RestoreSetRequest {
+    /// The number of the set; the last complete one if omitted.
+    pub set: Option<u64>,
+}
+
+/// The operations that make or restore a set.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct SetAccepted {
+    /// By service.
+    pub orders: BTreeMap<ServiceName, OrderAccepted>,
+}
+
+/// Backups of all services of an application that were made together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BackupSet {
+    /// Its number within the application.
+    pub number: u64,
+    /// The number of backups that it has if it is complete.
+    pub size: usize,
+    /// True if a backup of the cluster requested it.
+    pub is_for_cluster: bool,
+}
 
 /// Why a backup was made that is kept for a week.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

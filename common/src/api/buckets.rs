@@ -110,6 +110,9 @@ pub struct BucketView {
     /// `s3://bucket/prefix`; omitted if the pacemakers store backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
+    /// True if the bucket keeps deleted objects as old versions, which a lifecycle rule must remove.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_versions: bool,
 }
 
 /// Backups in the buckets that the cluster does not know. It never deletes them.

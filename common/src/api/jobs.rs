@@ -66,6 +66,8 @@ pub struct JobFilter {
     pub before: Option<JobId>,
     /// `true`: include one-off commands, which are jobs of the kind `run`.
     pub runs: Option<bool>,
+    /// `true`: include the jobs of the kinds `backup`, `restore` and `move`.
+    pub data: Option<bool>,
 }
 
 /// The part of a job's log to read.

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::data_copies::DataCopy;
 use super::services::BackupView;
 use super::{
     Access, ClockAnswer, ClockQuestion, DRAINING, Endpoint, Json, NoQuery, Watch, WatchQuery,
@@ -247,6 +248,9 @@ pub struct StoredData {
     /// The last backup; omitted if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupView>,
+    /// The best copy that survives the loss of the node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fallback: Option<DataCopy>,
 }
 
 /// A node in the list of nodes.

@@ -57,6 +57,39 @@ pub const SET_MAIL_SERVER: Endpoint<(), NoQuery, Json<MailServerRequest>, ()> = 
 .answers(204)
 .role(UserRole::Admin);
 
+/// Show the heartbeat.
+pub const HEARTBEAT: Endpoint<(), NoQuery, (), Json<HeartbeatView>> = Endpoint::get(
+    "/v1/heartbeat",
+    "show the heartbeat",
+    "Show the monitor that the cluster calls every minute",
+)
+.role(UserRole::Admin)
+.fresh();
+
+/// Set or end the heartbeat.
+pub const SET_HEARTBEAT: Endpoint<(), NoQuery, Json<HeartbeatRequest>, ()> = Endpoint::put(
+    "/v1/heartbeat",
+    "set the heartbeat",
+    "Set the URL that the cluster calls every minute while it works; it is tried first",
+)
+.answers(204)
+.role(UserRole::Admin);
+
+/// The request to set the heartbeat.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct HeartbeatRequest {
+    /// The monitor's URL, which is never shown again. None ends the heartbeat.
+    pub url: Option<Secret>,
+}
+
+/// The heartbeat.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct HeartbeatView {
+    /// The monitor's host; none if there is no heartbeat.
+    pub receiver: Option<String>,
+}
+
 /// The format of a channel's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

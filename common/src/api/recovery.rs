@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Endpoint, Json, NoQuery};
-use crate::id::{ApplicationId, ServiceName};
+use crate::id::{ApplicationId, JobId, ServiceName};
 use crate::rights::UserRole;
 use crate::time::Timestamp;
 
@@ -50,6 +50,12 @@ pub struct ArchiveView {
     /// The last recovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<RecoveryView>,
+    /// The latest time that can be recovered: the cluster's time, if the server can archive its log first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub latest: Option<Timestamp>,
+    /// The job of the recovery that is in progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<JobId>,
 }
 
 /// A period in which any time can be recovered.

@@ -3,9 +3,11 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::backups::BackupOccasion;
+use super::backups::{BackupOccasion, BackupSet, FileConsistency};
 use super::{Endpoint, JobStarted, Json, NoQuery, Octets};
-use crate::id::{ApplicationId, ApplicationName, NodeId, PluginName, ServiceName, WorkspaceStub};
+use crate::id::{
+    ApplicationId, ApplicationName, JobId, NodeId, PluginName, ServiceName, WorkspaceStub,
+};
 use crate::rights::UserRole;
 use crate::time::{Span, Timestamp};
 
@@ -184,6 +186,9 @@ pub struct OrderAccepted {
     /// The service that shows the result, if it is another one: that of the managed server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Origin>,
+    /// The job that carries it out; omitted while the cluster is being upgraded, or if it has ended already.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<JobId>,
 }
 
 /// An operation on the data of a service.
@@ -211,6 +216,18 @@ pub struct EndedOrder {
     /// The kind of operation; omitted by older releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub task: Option<OrderView>,
+    /// The data that a restore has loaded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored: Option<RestoredData>,
+}
+
+/// The source of a restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RestoredData {
+    /// The number of the backup; none for the archive.
+    pub backup: Option<u64>,
+    /// The time of the data.
+    pub at: Timestamp,
 }
 
 /// A service whose last backup failed, or is older than its schedule allows.
@@ -271,6 +288,12 @@ pub struct BackupView {
     /// Its name, if it is a restored copy next to the live data. Restoring it makes it live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<CopyView>,
+    /// How its files were read, for a directory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<FileConsistency>,
+    /// The set that it belongs to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set: Option<BackupSet>,
 }
 
 /// A backup that was restored next to the live data.
@@ -294,6 +317,14 @@ impl BackupView {
     pub fn origin(&self) -> String {
         if let Some(copy) = &self.copy {
             return format!("the copy `{}`", copy.name);
+        }
+        if let Some(set) = self.set {
+            let purpose = if set.is_for_cluster {
+                ", for the cluster's backup"
+            } else {
+                ""
+            };
+            return format!("set {}{purpose}", set.number);
         }
         match (self.occasion, self.expires, &self.by) {
             (Some(BackupOccasion::Import), ..) => "before an import".to_owned(),
@@ -390,7 +421,7 @@ pub struct Origin {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RestoreRequest {
-    /// The number of the backup; the last one if omitted.
+    /// The number of the backup. If omitted, the last one; or for data that is `missing`, the best of its `copies`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<u64>,
     /// The service that the backup belongs to; omitted if it is the one to restore.

@@ -36,7 +36,6 @@ const SETTINGS: &[&str] = &[
     // All log is in `pg_wal`, where the server looks after this has failed.
     "restore_command=exit 1",
     "recovery_target_action=promote",
-    "recovery_target_timeline=current",
     // The copy is never used again.
     "fsync=off",
     "autovacuum=off",
@@ -103,6 +102,17 @@ fn unpack(data: &Path) -> io::Result<()> {
     }
 }
 
+/// The timeline of the last primary. PostgreSQL's own search would stop at one of which nothing was archived.
+fn newest_timeline(data: &Path) -> io::Result<String> {
+    let files = fs::read_dir(data.join("pg_wal"))?.flatten();
+    let timelines = files.filter_map(|file| {
+        u32::from_str_radix(file.file_name().to_str()?.strip_suffix(".history")?, 16).ok()
+    });
+    Ok(timelines
+        .max()
+        .map_or_else(|| "current".to_owned(), |timeline| timeline.to_string()))
+}
+
 fn check_room(data: &Path) -> io::Result<()> {
     if host::free_bytes(data).is_none_or(|free| free >= DISK_LEFT_BYTES) {
         return Ok(());
@@ -122,6 +132,7 @@ impl TemporaryServer {
         fs::write(data.join("recovery.signal"), "")?;
         fs::write(data.join("pg_hba.conf"), "local all all trust\n")?;
         let own = [
+            format!("recovery_target_timeline={}", newest_timeline(&data)?),
             format!("unix_socket_directories={SOCKETS}"),
             // The server reads its settings before it knows the names of time zones.
             format!("recovery_target_time={}", time.replace('Z', "+00")),

@@ -83,7 +83,7 @@ commands! {
     nodes::readmit { ReadmitNode }
     nodes::router_ports { NoteRouterPorts }
     nodes::shutdown { DrainForShutdown }
-    notifications::channels { AddChannel, RemoveChannel, SetMailServer }
+    notifications::channels { AddChannel, RemoveChannel, SetMailServer, SetHeartbeat }
     notifications::incidents { NoteIncidents, NoteDelivery }
     people::persons { InvitePerson, RemovePerson, SetRole, SetProvider }
     people::second_factor { SetSecondFactor }
@@ -98,6 +98,7 @@ commands! {
     services::attached { AddService, AttachService }
     services::backup_plans { PlanBackups }
     services::backup_results { NoteBackup }
+    services::backup_sets { BackUpSet, RestoreSet }
     services::backups { OrderBackup }
     services::buckets { KeepBackups, NoteRemovedObjects }
     services::cleanup { DeleteService, #[serde(rename = "NoteChore")] RecordCleanup }
@@ -112,6 +113,7 @@ commands! {
     services::servers { MakeServer, RemoveServer }
     services::test_restores { NoteTestRestore }
     services::standby { SetStandby, StepReplication }
+    services::switching { NoteLoaded }
     services::transfer { NoteTransfer }
     services::upgrades { UpgradeServer, NoteUpgrade }
     services::uploads { AddUpload }

@@ -25,6 +25,7 @@ pub(crate) use self::desire::{DesiredInstance, has_no_process, is_worn};
 pub(crate) use self::explain::quoted;
 pub use self::moving::MoveProgress;
 pub(crate) use self::observe::{bounded, plan_observations};
+pub use self::one_off::ClientPurpose;
 pub(crate) use self::placement::{placement_deadlines, plan_placement};
 pub(crate) use self::progress::{Level, is_silent, is_type_settled, stands};
 pub use self::spread::TypeKey;

@@ -186,3 +186,6 @@ pub const PASSWORDS_MAX: usize = 100;
 
 /// The longest time that maintenance can hold a request. Browsers give up after five minutes.
 pub const MAINTENANCE_HOLD_MAX: Span = Span::seconds(300);
+
+/// Backups of a service that were made for backups of the cluster. Each file of the cluster contains all of them.
+pub const CLUSTER_SETS_KEPT: u32 = 2;

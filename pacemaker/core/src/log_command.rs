@@ -43,8 +43,17 @@ impl Feature {
     pub(crate) const LOST_DATA: Self =
         Self::third("removing a machine that has the only copy of some data");
     pub(crate) const NOTIFICATIONS: Self = Self::third("notifications");
+    pub(crate) const DATA_JOBS: Self =
+        Self::fourth("sets of backups, and jobs for restores and moves");
     pub(crate) const RULES: Self = Self::third("rules at the routers");
     pub(crate) const OBJECTS: Self = Self::third("recording the objects of a bucket");
+
+    pub(crate) const fn fourth(what: &'static str) -> Self {
+        Self {
+            protocol: ProtocolVersion::FOURTH,
+            what,
+        }
+    }
 
     pub(crate) const fn second(what: &'static str) -> Self {
         Self {

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use common::application::{InstanceTypeSpec, ServiceSpec};
 use common::assignment::ServiceCredentials;
 use common::credentials::{FORWARDED, address};
-use common::id::{ApplicationId, NodeId};
+use common::id::{ApplicationId, NodeId, ServiceName};
 use common::image::Ability;
 use common::manifest::service::KINDS;
 use common::peers::{AssignedNetwork, Peer};
@@ -102,12 +102,18 @@ impl State {
             .iter()
             .find(|kind| kind.protocol == protocol && kind.database.is_some())?
             .port;
+        // The empty server of a lost database is only for its restore.
+        let standing_of = |id, name: &ServiceName| {
+            if self.is_lost(id, name) {
+                ServerState::Absent
+            } else {
+                self.standing(id, name)
+            }
+        };
         let standing = match self.source_of(owner, service) {
             Source::Free => return None,
-            Source::Borrowed(origin) => self.standing(origin.application, &origin.service),
-            Source::Own(_) | Source::Offered(_) | Source::Gone => {
-                self.standing(owner, &service.name)
-            }
+            Source::Borrowed(origin) => standing_of(origin.application, &origin.service),
+            Source::Own(_) | Source::Offered(_) | Source::Gone => standing_of(owner, &service.name),
         };
         let target = match standing {
             ServerState::Running { address, port } => SocketAddr::new(address, port).to_string(),

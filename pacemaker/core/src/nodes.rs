@@ -16,4 +16,4 @@ pub(crate) use self::describe::check_description;
 pub use self::join::JoinTokenRecord;
 pub(crate) use self::offers::{check_offered, has_ability, suits};
 pub(crate) use self::silence::{Silences, silence_deadlines};
-pub(crate) use self::stored_data::{data_in_words, move_command, workspace_flag};
+pub(crate) use self::stored_data::{data_in_words, workspace_flag};

@@ -27,7 +27,7 @@ use crate::records::certificates::Certificates;
 use crate::records::cluster::{Cluster, ClusterBackups, ClusterSettings, Counters, TokenRole};
 use crate::records::crons::{CronIndex, CronRun, Shortages};
 use crate::records::instances::Instance;
-use crate::records::jobs::JobRecord;
+use crate::records::jobs::{DataJob, JobRecord};
 use crate::records::log_drains::LogDrains;
 use crate::records::nodes::{JoinGrant, NodeBrief, NodeRecord};
 use crate::records::notifications::Notifications;
@@ -162,6 +162,9 @@ pub struct State {
     pub(crate) once: BTreeMap<String, OnceRecord>,
     /// The keys in the order of their arrival, by log index.
     pub(crate) once_order: BTreeMap<Generation, String>,
+    /// The backups, restores and moves that are in progress.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) data_jobs: BTreeMap<JobId, DataJob>,
 }
 
 impl State {
@@ -309,7 +312,7 @@ impl State {
         before: Option<JobId>,
         limit: usize,
     ) -> Vec<Job> {
-        self.jobs_seen(application, before, true, limit, |_| true)
+        self.jobs_seen(application, before, |_| true, limit, |_| true)
     }
 
     /// The same for applications for which `sees` returns true.
@@ -317,7 +320,7 @@ impl State {
         &self,
         application: Option<ApplicationId>,
         before: Option<JobId>,
-        with_runs: bool,
+        is_listed: impl Fn(JobKind) -> bool,
         limit: usize,
         sees: impl Fn(ApplicationId) -> bool,
     ) -> Vec<Job> {
@@ -325,7 +328,7 @@ impl State {
             .values()
             .rev()
             .map(|record| &record.job)
-            .filter(|job| with_runs || job.kind != JobKind::Run)
+            .filter(|job| is_listed(job.kind))
             .filter(|job| before.is_none_or(|before| job.id < before))
             .filter(|job| application.is_none_or(|application| job.application == application))
             .filter(|job| sees(job.application))

@@ -50,6 +50,8 @@ pub(crate) struct ArchivedService {
     failures: u32,
     /// Why the last base backup failed, and when to try again.
     base_failure: Option<(String, Instant)>,
+    /// The chains that this task has written to the index; none until it has read that.
+    indexed: Option<Vec<Chain>>,
 }
 
 impl Duty for Archiver {
@@ -62,20 +64,49 @@ impl Duty for Archiver {
             key,
             failures: 0,
             base_failure: None,
+            indexed: None,
         };
         let services = state.archived_services().into_iter();
         services.map(|key| (key.clone(), task(key))).collect()
     }
 
+    /// A round and the time until the next. Both end when the server changes: the old one may never answer again.
     async fn attempt(&self, task: &mut ArchivedService) -> AttemptOutcome {
+        let (replica, key) = (&self.keeper.one_offs.replica, task.key.clone());
+        let server = |state: &State| state.node_of_data(key.0, &key.1).map(|(node, _)| node);
+        let before = replica.read(server);
+        let round = async {
+            let AttemptOutcome::RetryAfter(delay) = self.pursue_goal(task).await else {
+                return AttemptOutcome::Done;
+            };
+            tokio::time::sleep_until(Instant::now() + delay).await;
+            AttemptOutcome::RetryAfter(Duration::ZERO)
+        };
+        tokio::select! {
+        outcome = round => outcome,
+        () = replica.wait_for(|state| (server(state) != before).then_some(())) => AttemptOutcome::RetryAfter(WAIT_INTERVAL),
+        }
+    }
+}
+
+impl Archiver {
+    pub(crate) fn new(keeper: &BackupKeeper) -> Self {
+        Self {
+            keeper: keeper.clone(),
+            bases: Arc::new(Semaphore::new(1)),
+        }
+    }
+
+    async fn pursue_goal(&self, task: &mut ArchivedService) -> AttemptOutcome {
         let (replica, key) = (&self.keeper.one_offs.replica, task.key.clone());
         let (began, now) = (Instant::now(), replica.now());
         let outcome = match replica.read(|state| state.archive_goal(key.0, &key.1, now)) {
             None => return AttemptOutcome::Done,
             Some(ArchiveGoal::Wait) => return AttemptOutcome::RetryAfter(WAIT_INTERVAL),
-            Some(ArchiveGoal::Release) => self.release(&key).await,
+            Some(ArchiveGoal::Release) => self.release(task).await,
             Some(ArchiveGoal::Archive) => self.round(task).await,
         };
+
         let failure = outcome.err().map(|error| error.to_string());
         task.failures = failure
             .as_ref()
@@ -95,28 +126,27 @@ impl Duty for Archiver {
         }
         AttemptOutcome::RetryAfter(INTERVAL.saturating_sub(began.elapsed()))
     }
-}
 
-impl Archiver {
-    pub(crate) fn new(keeper: &BackupKeeper) -> Self {
-        Self {
-            keeper: keeper.clone(),
-            bases: Arc::new(Semaphore::new(1)),
-        }
-    }
-
-    async fn release(&self, key: &ServiceKey) -> io::Result<()> {
+    async fn release(&self, task: &mut ArchivedService) -> io::Result<()> {
+        let key = &task.key;
         if self.keeper.archive(key).head.is_some() {
             self.keeper.record_event(key, ArchiveEvent::Ended).await?;
         }
-        self.keeper.wal_reader(key).await?.release().await
+        self.keeper.wal_reader(key).await?.release().await?;
+        self.keeper.write_index(key, &mut task.indexed).await
     }
 
     async fn round(&self, task: &mut ArchivedService) -> io::Result<()> {
         let (keeper, key) = (&self.keeper, &task.key);
         let reader = keeper.wal_reader(key).await?;
         reader.retain(self.waiting_megabytes(key).await).await?;
+        if task.indexed.is_none() {
+            keeper.read_index(key).await?;
+            task.indexed = Some(Vec::new());
+        }
         let extended = keeper.extend(key, &reader, None).await;
+        // Before a base backup, which may take hours: merged files are deleted meanwhile.
+        keeper.write_index(key, &mut task.indexed).await?;
         let now = keeper.one_offs.replica.now();
         let failed = task.base_failure.as_ref();
         if !keeper.archive(key).needs_base(now) {
@@ -132,6 +162,7 @@ impl Archiver {
             Some(head) => reader.release_before(&head).await?,
             None => reader.release().await?,
         }
+        keeper.write_index(key, &mut task.indexed).await?;
         match &task.base_failure {
             Some((why, _)) => Err(io::Error::other(format!("its base backup failed: {why}"))),
             None => extended,

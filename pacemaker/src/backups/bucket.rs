@@ -85,15 +85,32 @@ impl Store {
         self.prefix.parts().chain(Path::from(key).parts()).collect()
     }
 
-    /// Writes an object, reads it and deletes it.
-    pub(crate) async fn try_out(&self) -> io::Result<()> {
+    /// Writes an object, reads it and deletes it. Returns true if the bucket keeps deleted objects as old versions.
+    pub(crate) async fn try_out(&self) -> io::Result<bool> {
         let place = self.place("paasmaker-was-here");
-        self.bucket
-            .put(&place, Bytes::from_static(b"?").into())
-            .await
-            .map_err(said)?;
+        let written = self.bucket.put(&place, "?".into()).await.map_err(said)?;
         self.bucket.get(&place).await.map_err(said)?;
-        self.bucket.delete(&place).await.map_err(said)
+        self.bucket.delete(&place).await.map_err(said)?;
+        Ok(written.version.is_some_and(|version| version != "null"))
+    }
+
+    /// Creates or replaces a small object.
+    pub(super) async fn put_text(&self, key: &str, text: String) -> io::Result<()> {
+        self.bucket
+            .put(&self.place(key), text.into())
+            .await
+            .map(drop)
+            .map_err(said)
+    }
+
+    /// A small object; none if it does not exist. A key that may not list the bucket is denied access then.
+    pub(super) async fn text(&self, key: &str) -> io::Result<Option<String>> {
+        use object_store::Error::{NotFound, PermissionDenied};
+        let bytes = match self.bucket.get(&self.place(key)).await {
+            Err(NotFound { .. } | PermissionDenied { .. }) => return Ok(None),
+            found => found.map_err(said)?.bytes().await.map_err(said)?,
+        };
+        Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
     }
 
     /// Uploads a stream as it arrives.

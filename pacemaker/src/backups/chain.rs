@@ -4,6 +4,7 @@ use std::io;
 
 use common::api::backups::BackupOccasion;
 use common::id::{ApplicationId, ServiceName};
+use common::protocol::ProtocolVersion;
 use common::time::Timestamp;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
@@ -33,12 +34,13 @@ impl BackupKeeper {
         reader: &WalReader,
         time: Option<Timestamp>,
     ) -> io::Result<()> {
+        self.follow_primary(key, reader).await?;
         let archive = self.archive(key);
         let Some((head, chain)) = archive.head.as_ref().zip(archive.chains.last()) else {
             return Ok(());
         };
         if head.lineage != reader.lineage {
-            return self.record_event(key, ArchiveEvent::Ended).await;
+            return Err(io::Error::other("its primary has just changed"));
         }
         let present = reader.look().await?;
         let archived = LogState {
@@ -57,6 +59,56 @@ impl BackupKeeper {
         let end = reader.mark().await?;
         while self.append(key, reader, end).await? {}
         Ok(())
+    }
+
+    /// Archives the log up to a time that has passed.
+    pub(crate) async fn archive_until(&self, key: &ServiceKey, time: Timestamp) -> io::Result<()> {
+        if self.archive(key).head.is_none() {
+            return Ok(());
+        }
+        self.extend(key, &self.wal_reader(key).await?, Some(time))
+            .await
+    }
+
+    /// Moves the head of the newest chain to the timeline of a new primary. Ends the chain if that is impossible.
+    async fn follow_primary(&self, key: &ServiceKey, reader: &WalReader) -> io::Result<()> {
+        let archive = self.archive(key);
+        let other = archive.head.filter(|head| head.lineage != reader.lineage);
+        let Some((after, chain)) = other.zip(archive.chains.last()) else {
+            return Ok(());
+        };
+        let Some(fork) = reader
+            .fork_from(&after.lineage)
+            .filter(|_| self.has_protocol(ProtocolVersion::FOURTH))
+        else {
+            return self.record_event(key, ArchiveEvent::Ended).await;
+        };
+        // What the old primary wrote after the fork was never acknowledged.
+        let state = LogState {
+            at: chain.until(),
+            transactions: 0,
+            position: after.position.min(fork),
+        };
+        let Some(head) = reader
+            .head(state)
+            .await?
+            .filter(|head| fork < after.position || head.tail == after.tail)
+        else {
+            return self.record_event(key, ArchiveEvent::Gap).await;
+        };
+        let file = self
+            .store_file(key, packed(reader.crossing(state.position)), state.at)
+            .await?;
+        self.record_event(
+            key,
+            ArchiveEvent::Log {
+                after,
+                file,
+                merges: false,
+                head,
+            },
+        )
+        .await
     }
 
     /// Stores the next file of the log up to `end`. Returns false if there was nothing left to store.
@@ -181,6 +233,7 @@ impl BackupKeeper {
             order: 0,
             outcome: Ok(Some((file.content, file.place))),
             restored_size: None,
+            reading: None,
         };
         self.note(Command::NoteBackup(note)).await;
     }
@@ -190,11 +243,7 @@ impl BackupKeeper {
         key: &ServiceKey,
         event: ArchiveEvent,
     ) -> io::Result<()> {
-        let proposed = self.proposer.propose(note(key, event)).await;
-        let applied = proposed.map_err(io::Error::other)?;
-        applied
-            .map(drop)
-            .map_err(|rejection| io::Error::other(rejection.message))
+        self.propose(note(key, event)).await
     }
 }
 

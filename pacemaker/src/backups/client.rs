@@ -2,16 +2,22 @@
 //! the application does.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use bytes::Bytes;
 use common::api::runs::RunEnd;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use pacemaker_core::State;
+use pacemaker_core::command::OrderRecovery;
+use pacemaker_core::instances::ClientPurpose;
+use pacemaker_core::records::backups::{Backup, BackupLocation};
 
 use super::{Attempt, BackupKeeper};
 use crate::services::Content;
 use crate::task::{LOST, RunningTask, TaskEvent, keep_last};
-use pacemaker_core::records::backups::Backup;
+
+/// The only task that runs on the target of a move before that has the files.
+pub(super) const RECEIVE: &str = "receive";
 
 impl BackupKeeper {
     /// Starts a task of the client.
@@ -21,12 +27,18 @@ impl BackupKeeper {
         task: &[&str],
         input: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
     ) -> io::Result<RunningTask> {
+        let is_directory = |state: &State| state.is_directory(due.application, &due.service);
+        let purpose = match due.order.moves {
+            Some(moves) if task == [RECEIVE] => ClientPurpose::FilesOn(moves.to),
+            _ if self.one_offs.replica.read(is_directory) => ClientPurpose::Files,
+            _ => ClientPurpose::Database,
+        };
         let (task, flags) = task.split_at(1);
         let words = [&["service", "client"], task, &[due.service.as_str()], flags].concat();
         let words = words.into_iter().map(str::to_owned);
-        let begun = self
-            .one_offs
-            .run_client(due.application, tried, words.collect(), input);
+        let begun =
+            self.one_offs
+                .run_client((due.application, purpose), tried, words.collect(), input);
         begun
             .await
             .map_err(|error| io::Error::new(io::ErrorKind::NotConnected, error.to_string()))
@@ -50,40 +62,79 @@ impl BackupKeeper {
         words: &[&str],
         backup: &Backup,
     ) -> io::Result<Vec<u8>> {
-        let unread = Arc::new(Mutex::new(None));
-        let seen = Arc::clone(&unread);
-        let keep = move |error: &io::Error| {
-            *seen.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.to_string());
+        let (due, failures) = (attempt.0, attempt.1.len());
+        let bytes = if backup.place == BackupLocation::Archive {
+            self.replay(
+                &OrderRecovery {
+                    application: due.application,
+                    service: due.service.clone(),
+                    to: backup.at,
+                },
+                failures,
+            )
+            .await?
+        } else {
+            self.read(backup).await?
         };
-        let bytes = self.read(backup).await?.inspect_err(keep);
-        let done = self.talk(attempt, words, bytes.boxed()).await;
-        // The client only knows that its input ended early.
-        let unread = unread.lock().unwrap_or_else(PoisonError::into_inner).take();
-        match unread {
-            Some(why) => Err(io::Error::other(format!(
-                "could not read the backup: {why}"
-            ))),
-            None => done,
-        }
+        let source = InputFailure::default();
+        let done = self.talk(attempt, words, source.watch(bytes)).await;
+        source.explain("the backup", done)
     }
 }
 
-/// What a client writes; ends with an error if the client fails.
-pub(super) fn output(doing: RunningTask) -> Content {
-    let bytes = stream::try_unfold((doing, Vec::new()), |(mut doing, mut words)| async move {
-        loop {
-            match doing.next().await {
-                TaskEvent::Output(bytes) => return Ok(Some((Bytes::from(bytes), (doing, words)))),
-                TaskEvent::Errors(bytes) => keep_last(&mut words, &bytes),
-                TaskEvent::End(end) => return result(&end, &words).map(|()| None),
+/// The error of a task's input. The task itself only notices that its input ends early.
+#[derive(Clone, Default)]
+pub(super) struct InputFailure(Arc<OnceLock<String>>);
+
+impl InputFailure {
+    pub(super) fn watch(&self, input: Content) -> Content {
+        let failure = Arc::clone(&self.0);
+        input
+            .inspect_err(move |error| {
+                failure.get_or_init(|| error.to_string());
+            })
+            .boxed()
+    }
+
+    /// The task's outcome, unless its `input` has failed.
+    pub(super) fn explain<T>(&self, input: &str, outcome: io::Result<T>) -> io::Result<T> {
+        self.0.get().map_or(outcome, |reason| {
+            Err(io::Error::other(format!(
+                "could not read {input}: {reason}"
+            )))
+        })
+    }
+}
+
+/// What a client writes; ends with an error if the client fails. `at_end` gets the last line of its standard error.
+pub(super) fn output(task: RunningTask, at_end: impl FnOnce(&str) + Send + 'static) -> Content {
+    let bytes = stream::try_unfold(
+        (task, Vec::new(), at_end),
+        |(mut task, mut errors, at_end)| async move {
+            loop {
+                match task.next().await {
+                    TaskEvent::Output(bytes) => {
+                        return Ok(Some((Bytes::from(bytes), (task, errors, at_end))));
+                    }
+                    TaskEvent::Errors(bytes) => keep_last(&mut errors, &bytes),
+                    TaskEvent::End(end) => {
+                        at_end(
+                            String::from_utf8_lossy(&errors)
+                                .lines()
+                                .next_back()
+                                .unwrap_or_default(),
+                        );
+                        return result(&end, &errors).map(|()| None);
+                    }
+                }
             }
-        }
-    });
+        },
+    );
     bytes.boxed()
 }
 
 /// Whether a client succeeded; otherwise, the error in its own words.
-fn result(end: &RunEnd, words: &[u8]) -> io::Result<()> {
+pub(super) fn result(end: &RunEnd, words: &[u8]) -> io::Result<()> {
     if end.code == Some(0) {
         return Ok(());
     }

@@ -12,14 +12,17 @@ use std::sync::{Arc, OnceLock};
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::time::Timestamp;
 use futures_util::StreamExt as _;
+use host::bugs::contain;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, NoteRecovery, OrderRecovery};
 use pacemaker_core::records::archives::Chain;
 use pacemaker_core::records::backups::Backup;
 
-use super::client::output;
+use super::client::{InputFailure, output};
+use super::waiting::in_turn;
 use super::{BackupKeeper, PAUSE, TRIES};
 use crate::duties::{AttemptOutcome, Duty};
+use crate::services::Content;
 use crate::task::DelegatedTask;
 
 /// The duty to carry out recoveries.
@@ -30,8 +33,6 @@ impl Duty for Recoveries {
     type Key = (ApplicationId, ServiceName, Timestamp);
     /// The order, and how often it has failed.
     type Task = (OrderRecovery, u32);
-    /// Each copies a whole server.
-    const AT_ONCE: usize = 2;
 
     fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
         let key = |order: &OrderRecovery| (order.application, order.service.clone(), order.to);
@@ -40,7 +41,13 @@ impl Duty for Recoveries {
     }
 
     async fn attempt(&self, (order, failures): &mut Self::Task) -> AttemptOutcome {
-        let outcome = self.recover(order, *failures).await;
+        let is_aborted =
+            |state: &State| (!state.pending_recoveries().contains(order)).then_some(());
+        let outcome = tokio::select! {
+        biased;
+        () = self.0.one_offs.replica.wait_for(is_aborted) => return AttemptOutcome::Done,
+        outcome = in_turn(&self.0.turns.restores, contain(self.recover(order, *failures))) => outcome.flatten(),
+        };
         *failures += 1;
         if let Err(error) = &outcome
             && *failures < TRIES
@@ -61,38 +68,44 @@ impl Recoveries {
     async fn recover(&self, order: &OrderRecovery, failures: u32) -> io::Result<Backup> {
         let (keeper, key) = (&self.0, (order.application, order.service.clone()));
         if keeper.archive(&key).chain_to(order.to).is_none() {
-            let archived = async {
-                let reader = keeper.wal_reader(&key).await?;
-                keeper.extend(&key, &reader, Some(order.to)).await
-            };
+            let archived = keeper.archive_until(&key, order.to);
             archived.await.map_err(|error| {
                 io::Error::other(format!(
                     "could not archive the log up to that time: {error}"
                 ))
             })?;
         }
-        let chain = keeper.archive(&key).chain_to(order.to).ok_or_else(|| {
+        let dump = keeper.replay(order, failures as usize).await?;
+        keeper.store_file(&key, dump, order.to).await
+    }
+}
+
+impl BackupKeeper {
+    /// A dump of the database as it was at an archived time. Each earlier failure leads to another node.
+    pub(super) async fn replay(
+        &self,
+        order: &OrderRecovery,
+        failures: usize,
+    ) -> io::Result<Content> {
+        let chain = self.archive(&(order.application, order.service.clone())).chain_to(order.to).ok_or_else(|| {
             io::Error::other(
                 "the archive ends before that time: `pm service show` lists the times that it has",
             )
         })?;
         let plan = |state: &State| plan(state, order, &chain, failures);
-        let (others, task) = keeper.one_offs.replica.read(plan)?;
-        // The task only notices that its input ends early.
-        let unread = Arc::new(OnceLock::new());
-        let input = keeper
-            .read_files(chain.files)
-            .scan(Arc::clone(&unread), |unread, piece| {
-                let keep = |error: io::Error| unread.get_or_init(|| error.to_string());
-                std::future::ready(piece.map_err(keep).ok())
-            });
-        let doing = keeper.one_offs.run_task_except(others, task, input).await;
-        let doing = doing.map_err(|error| io::Error::other(error.to_string()))?;
-        let stored = keeper.store_file(&key, output(doing), order.to).await;
-        stored.map_err(|error| match unread.get() {
-            Some(why) => io::Error::other(format!("could not read the archive: {why}")),
-            None => error,
-        })
+        let (others, task) = self.one_offs.replica.read(plan)?;
+        let source = InputFailure::default();
+        let input = source
+            .watch(self.read_files(chain.files))
+            .scan((), |(), piece| std::future::ready(piece.ok()));
+        let task = self.one_offs.run_task_except(others, task, input).await;
+        let dump = output(
+            task.map_err(|error| io::Error::other(error.to_string()))?,
+            |_| (),
+        );
+        Ok(dump
+            .map(move |piece| source.explain("the archive", piece))
+            .boxed())
     }
 }
 
@@ -101,10 +114,10 @@ fn plan(
     state: &State,
     order: &OrderRecovery,
     chain: &Chain,
-    failures: u32,
+    failures: usize,
 ) -> io::Result<(Vec<NodeId>, DelegatedTask)> {
     let able = state.replay_nodes(order, chain.major);
-    let chosen = able.iter().cycle().nth(failures as usize).ok_or_else(|| {
+    let chosen = able.iter().cycle().nth(failures).ok_or_else(|| {
         io::Error::other(format!(
             "no available node has PostgreSQL {}, which the database used at that time: install it on one, and restart its agent",
             chain.major

@@ -1,7 +1,7 @@
 //! Restores: a backup is loaded next to the live data and checked, and then the two are swapped.
 //!
 //! ```text
-//! load ─► swap ─► NoteBackup: the replaced data is one more backup ─ a week ─► DeleteBackup ─► `Discards`
+//! load ─► NoteLoaded ─► swap ─► NoteBackup: the replaced data is one more backup ─ a week ─► DeleteBackup ─► `Discards`
 //! ```
 //! A copy stops after the first step, and a test (`test_restore`) deletes what it has loaded.
 //!
@@ -22,7 +22,7 @@ use pacemaker_core::services::DueBackup;
 use super::gzip::packed;
 use super::{Attempt, BackupKeeper, StoredObject};
 use crate::services::{DataBeside, ImportTarget, Swap, Transfer};
-use pacemaker_core::records::backups::{Backup, BackupLocation};
+use pacemaker_core::records::backups::{Backup, BackupLocation, BackupOrder};
 
 const MEGABYTE: u64 = 1 << 20;
 
@@ -43,7 +43,11 @@ impl BackupKeeper {
     ) -> io::Result<Option<StoredObject>> {
         let (mut keep, backup) = (due.order.order, due.order.restore.as_ref());
         let transfer = Transfer::of(due.application, &due.service, &self.one_offs.means())?;
-        let keeps_replaced = self.one_offs.replica.read(State::protocol) >= ProtocolVersion::THIRD;
+        let keeps_replaced = self.has_protocol(ProtocolVersion::THIRD);
+        let is_lost = |state: &State| state.is_lost(due.application, &due.service);
+        if !transfer.is_directory() && !self.is_loaded(due) && self.one_offs.replica.read(is_lost) {
+            transfer.create().await?;
+        }
         if let Some(backup) = backup.filter(|_| !keeps_replaced && transfer.has_client()) {
             self.feed((due, tried), &["restore"], backup).await?;
             return Ok(None);
@@ -64,7 +68,9 @@ impl BackupKeeper {
                     (DataBeside::Loaded(order), false)
                 }
                 BackupLocation::Beside { order, is_part } => (DataBeside::Kept(order), is_part),
-                BackupLocation::Pacemakers | BackupLocation::Bucket { .. } => {
+                BackupLocation::Pacemakers
+                | BackupLocation::Bucket { .. }
+                | BackupLocation::Archive => {
                     self.load((due, tried), &transfer, backup).await?;
                     (DataBeside::Loaded(keep), false)
                 }
@@ -77,6 +83,7 @@ impl BackupKeeper {
             keep,
             is_part,
         };
+        self.switch(due).await?;
         let size = transfer.swap(swap).await?;
         if !keeps_replaced {
             transfer.discard(DataBeside::Kept(keep)).await?;
@@ -119,6 +126,9 @@ impl BackupKeeper {
             let words = ["load", "--keep", &number.to_string()];
             return self.feed(attempt, &words, backup).await.map(|_| ());
         }
+        if self.is_loaded(attempt.0) {
+            return Ok(());
+        }
         let Some(database) = transfer.prepare(number).await? else {
             return Ok(());
         };
@@ -132,25 +142,46 @@ impl BackupKeeper {
     /// that it keeps.
     async fn restore_directory(
         &self,
-        attempt: Attempt<'_>,
+        (due, tried): Attempt<'_>,
         backup: &Backup,
     ) -> io::Result<Option<StoredObject>> {
-        let keep = attempt.0.order.order;
-        let number = keep.to_string();
-        let said = match backup.place {
-            BackupLocation::Beside { order, .. } => {
-                let words = ["swap", "--with", &order.to_string(), "--keep", &number];
-                self.talk(attempt, &words, stream::empty().boxed()).await?
-            }
-            BackupLocation::Pacemakers | BackupLocation::Bucket { .. } => {
-                self.check_room(&attempt, backup, RestoreResource::Disk)
-                    .await?;
-                self.feed(attempt, &["restore", "--keep", &number], backup)
-                    .await?
-            }
+        let keep = due.order.order;
+        let loaded = if let BackupLocation::Beside { order, .. } = backup.place {
+            order
+        } else {
+            due.order.loaded_number()
         };
-        let size = String::from_utf8_lossy(&said).trim().parse().ok();
-        Ok(size.map(|size| beside(size, keep, false)))
+        let (number, loaded) = (keep.to_string(), loaded.to_string());
+        let replaced = |output: Vec<u8>| {
+            let size = String::from_utf8_lossy(&output).trim().parse().ok();
+            size.map(|size| beside(size, keep, false))
+        };
+        if backup.is_stored() && !self.is_loaded(due) {
+            self.check_room(&(due, tried), backup, RestoreResource::Disk)
+                .await?;
+            if !self.has_protocol(ProtocolVersion::FOURTH) {
+                return self
+                    .feed((due, tried), &["restore", "--keep", &number], backup)
+                    .await
+                    .map(replaced);
+            }
+            self.feed((due, tried), &["load", "--keep", &loaded], backup)
+                .await?;
+        }
+        self.switch(due).await?;
+        let words = ["swap", "--with", &loaded, "--keep", &number];
+        self.talk((due, tried), &words, stream::empty().boxed())
+            .await
+            .map(replaced)
+    }
+
+    /// True if an earlier attempt has loaded all data.
+    fn is_loaded(&self, due: &DueBackup) -> bool {
+        self.one_offs.replica.read(|state| {
+            state
+                .pending_order(due.application, &due.service, due.order.order)
+                .is_some_and(|order| order.stage.is_some())
+        })
     }
 
     /// Refuses a restore if the machine does not have enough room. Later attempts are not checked, because they would
@@ -204,7 +235,7 @@ impl BackupKeeper {
         (load.memory_total > 0).then_some((load, name))
     }
 
-    /// Deletes what a failed restore or import has loaded. For directories, the client does so itself.
+    /// Deletes what a failed restore or import has loaded. For directories, `Discards` does that.
     pub(super) async fn clean_up(&self, due: &DueBackup) {
         let is_restore = due.order.restore.is_some() && due.order.moves.is_none();
         if !is_restore && due.order.import.is_none() {
@@ -231,5 +262,6 @@ fn beside(size: u64, order: u64, is_part: bool) -> StoredObject {
         content: PackageReference { digest, size },
         place: BackupLocation::Beside { order, is_part },
         restored_size: None,
+        reading: None,
     }
 }

@@ -26,6 +26,7 @@ impl BackupKeeper {
     pub(super) async fn store(&self, due: &DueBackup, bytes: Content) -> io::Result<StoredObject> {
         let (bytes, trailer) = Trailer::of(bytes);
         let stored = |content: PackageReference, place| StoredObject {
+            reading: None,
             restored_size: Some(trailer.unpacked_size(content.size)),
             content,
             place,
@@ -76,6 +77,7 @@ impl BackupKeeper {
         }
         let digest = hasher.finish();
         Ok(StoredObject {
+            reading: None,
             restored_size: Some(trailer.unpacked_size(size)),
             content: PackageReference { digest, size },
             place: place.clone(),
@@ -172,11 +174,8 @@ impl BackupKeeper {
         let pushed = self.packages.pushes.to_majority(&content).await;
         pushed.map_err(|error| io::Error::other(error.to_string()))?;
         let package = content.clone();
-        let committed = self
-            .proposer
-            .propose(Command::CommitPackage(CommitPackage { package }));
-        let committed = committed.await.map_err(io::Error::other)?;
-        committed.map_err(|rejection| io::Error::other(rejection.message))?;
+        self.propose(Command::CommitPackage(CommitPackage { package }))
+            .await?;
         drop(kept);
         Ok(content)
     }
@@ -193,6 +192,7 @@ pub(crate) async fn read(
         BackupLocation::Bucket { number, key } => {
             open(one_offs, *number)?.read(key, &backup.content).await
         }
+        BackupLocation::Archive => Err(io::Error::other("the archive must be replayed first")),
         BackupLocation::Beside { .. } => {
             let why = "it is next to the live data, and was never written to a file: restore it";
             Err(io::Error::other(why))

@@ -10,6 +10,7 @@ use common::id::ApplicationId;
 use futures_util::stream;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, NoteOldDataDeleted, NoteUpgrade};
+use pacemaker_core::instances::ClientPurpose;
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_core::records::upgrades::{MajorVersions, Upgrade, UpgradeStep};
 use pacemaker_core::services::UpgradeOutcome;
@@ -135,7 +136,7 @@ impl BackupKeeper {
                 Ok(UpgradeOutcome::Done)
             }
             UpgradeStep::Switch => {
-                self.still(server, upgrade.node).await?;
+                self.still(server, Some(upgrade.node)).await?;
                 let (task, number) = match upgrade.undoes {
                     Some(number) => ("undo", number),
                     None => ("upgrade", upgrade.order),
@@ -164,9 +165,12 @@ impl BackupKeeper {
         let words = ["server", "task", task].map(str::to_owned).into_iter();
         let words = words.chain(numbers.iter().map(u64::to_string)).collect();
         let mut tried = Vec::new();
-        let begun = self
-            .one_offs
-            .run_client(server, &mut tried, words, stream::empty());
+        let begun = self.one_offs.run_client(
+            (server, ClientPurpose::Files),
+            &mut tried,
+            words,
+            stream::empty(),
+        );
         let done = begun.await.map_err(io::Error::other)?.finish().await;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
         match (done.end.code, done.end.message) {

@@ -13,6 +13,7 @@ use pacemaker_core::command::{
 use pacemaker_core::services::{BackupTask, CleanupKind, DueBackup};
 
 use super::BackupKeeper;
+use super::waiting::in_turn;
 use crate::duties::{AttemptOutcome, Duty};
 use crate::services::{DataBeside, Transfer};
 
@@ -68,7 +69,6 @@ pub(crate) struct Discards(pub(crate) BackupKeeper);
 impl Duty for Discards {
     type Key = (ApplicationId, ServiceName, u64);
     type Task = DueBackup;
-    const AT_ONCE: usize = 2;
 
     fn due(&mut self, state: &State) -> Vec<(Self::Key, DueBackup)> {
         let discarded = state.discarded_data().into_iter();
@@ -78,7 +78,15 @@ impl Duty for Discards {
 
     async fn attempt(&self, due: &mut DueBackup) -> AttemptOutcome {
         let (application, service) = (due.application, &due.service);
-        if let Err(error) = self.0.delete_replaced(due).await {
+        let is_due = |state: &State| {
+            state
+                .backups_of(application, service)
+                .is_some_and(|one| one.discarded.contains(&due.order.order))
+        };
+        if !self.0.one_offs.replica.read(is_due) {
+            return AttemptOutcome::Done;
+        }
+        if let Err(error) = in_turn(&self.0.turns.backups, self.0.delete_replaced(due)).await {
             tracing::info!(%application, %service, %error, "could not delete replaced data: trying again in a minute");
             return AttemptOutcome::RetryAfter(DISCARD_PAUSE);
         }

@@ -95,6 +95,23 @@ pub(crate) enum ShareError {
 }
 
 impl JobLogs {
+    /// Adds a line to the log of a job, for users who follow it.
+    pub(crate) async fn add_line(&self, job: JobId, line: &str) {
+        let mut offset = 0;
+        // If the offset is wrong, the error has the right one.
+        for _ in 0..2 {
+            let line = Bytes::copy_from_slice(line.as_bytes());
+            match self.append(job, offset, line).await {
+                Err(ShareError::Append(AppendError::Offset(length))) => offset = length,
+                Ok(_) => return,
+                Err(error) => {
+                    tracing::debug!(%job, %error, "could not write to a job's log why it is waiting");
+                    return;
+                }
+            }
+        }
+    }
+
     /// Opens the logs in the pacemaker's directory. Blocks.
     pub(super) fn open(directory: &Path, peers: Pacemakers) -> io::Result<Self> {
         Ok(Self {

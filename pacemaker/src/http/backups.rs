@@ -1,4 +1,4 @@
-//! Backups that are kept for a week: those before an import or a deletion, and uploaded files.
+//! Sets of backups, and backups that are kept for a week: those before an import or a deletion, and uploaded files.
 
 use std::io;
 use std::sync::Arc;
@@ -7,13 +7,16 @@ use axum::Json;
 use axum::extract::{Request, State as Extracted};
 use axum::routing::post;
 use common::api::NoQuery;
-use common::api::backups::{BackupOccasion, BackupUploaded, TEMPORARY, TemporaryRequest, UPLOAD};
+use common::api::backups::{
+    BACK_UP_SET, BackupOccasion, BackupUploaded, RESTORE_SET, RestoreSetRequest, SetAccepted,
+    SetRequest, TEMPORARY, TemporaryRequest, UPLOAD,
+};
 use common::api::services::OrderAccepted;
 use common::id::{ApplicationId, ServiceName};
 use futures_util::TryStreamExt as _;
 use http::StatusCode;
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, OrderBackup};
+use pacemaker_core::command::{BackUpSet, Command, OrderBackup, RestoreSet};
 use pacemaker_core::services::BackupTask;
 
 use crate::backups::BackupKeeper;
@@ -27,7 +30,12 @@ use crate::random::random_key;
 type Service = (ApplicationId, ServiceName);
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&TEMPORARY, temporary), raw(&UPLOAD, post(upload))]
+    vec![
+        typed(&TEMPORARY, temporary),
+        typed(&BACK_UP_SET, back_up_set),
+        typed(&RESTORE_SET, restore_set),
+        raw(&UPLOAD, post(upload)),
+    ]
 }
 
 async fn temporary(
@@ -40,6 +48,44 @@ async fn temporary(
     Ok(last_order(&api, application, &service))
 }
 
+async fn back_up_set(
+    api: Arc<Api>,
+    call: Call<ApplicationId, NoQuery, SetRequest>,
+) -> ApiResult<SetAccepted> {
+    let command = BackUpSet {
+        application: call.path,
+        is_for_cluster: call.body.is_for_cluster,
+    };
+    api.propose(call.key.once(Command::BackUpSet(command)))
+        .await?;
+    Ok(last_set(&api, call.path))
+}
+
+async fn restore_set(
+    api: Arc<Api>,
+    call: Call<ApplicationId, NoQuery, RestoreSetRequest>,
+) -> ApiResult<SetAccepted> {
+    let command = RestoreSet {
+        application: call.path,
+        set: call.body.set,
+    };
+    api.propose(call.key.once(Command::RestoreSet(command)))
+        .await?;
+    Ok(last_set(&api, call.path))
+}
+
+fn last_set(api: &Api, application: ApplicationId) -> SetAccepted {
+    let last = api
+        .replica
+        .read(|state| state.applications().get(&application)?.last_set.clone());
+    let services = last.unwrap_or_default().services.into_iter();
+    SetAccepted {
+        orders: services
+            .map(|service| (service.clone(), last_order(api, application, &service)))
+            .collect(),
+    }
+}
+
 async fn upload(
     Extracted(api): Extracted<Arc<Api>>,
     caller: Caller,
@@ -50,7 +96,7 @@ async fn upload(
         .read(|state| state.check_upload(application, &service))?;
     let content = request.into_body().into_data_stream();
     let content = Box::pin(content.map_err(io::Error::other));
-    let keeper = BackupKeeper::new(&api.proposer, &api.leader, &api.one_offs, &api.packages);
+    let keeper = api.backups();
     let stored = keeper.store_upload((application, service.clone()), content);
     let command = stored.await.map_err(|error| not_copied(&service, &error))?;
     let digest = command.content.digest.clone();
@@ -105,7 +151,14 @@ pub(super) fn last_order(
         let backups = state.backups_of(application, service);
         backups.map_or(0, |backups| backups.orders)
     });
-    OrderAccepted { order, at: None }
+    let job = api
+        .replica
+        .read(|state| state.job_of_order(application, service, Some(order)));
+    OrderAccepted {
+        order,
+        at: None,
+        job,
+    }
 }
 
 /// Waits until an order has ended, and returns its failure. The order continues even if the client disconnects.

@@ -42,6 +42,7 @@ async fn view(api: Arc<Api>, _: Call) -> ApiResult<BucketView> {
             .and_then(|number| buckets.known.get(&number));
         BucketView {
             url: bucket.map(|bucket| bucket.url.clone()),
+            keeps_versions: bucket.is_some_and(|bucket| bucket.keeps_versions),
         }
     }))
 }
@@ -54,10 +55,10 @@ async fn keep(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> ApiResul
         .bucket
         .map(|bucket| parse(bucket, sealer))
         .transpose();
-    let bucket = bucket.map_err(|reason| Failure::bad_request("bucket_invalid", reason))?;
-    let same = match &bucket {
+    let mut bucket = bucket.map_err(|reason| Failure::bad_request("bucket_invalid", reason))?;
+    let same = match &mut bucket {
         Some(bucket) => {
-            let store = try_out(bucket, sealer).await.map_err(|error| {
+            let (store, keeps_versions) = try_out(bucket, sealer).await.map_err(|error| {
                 Failure::new(
                     StatusCode::BAD_GATEWAY,
                     "server_unusable",
@@ -65,6 +66,8 @@ async fn keep(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> ApiResul
                     format!("{}: {error}.", bucket.url),
                 )
             })?;
+            bucket.keeps_versions =
+                keeps_versions && api.replica.read(State::protocol) >= ProtocolVersion::FOURTH;
             same_buckets(&api, &store).await
         }
         None => BTreeSet::new(),
@@ -82,13 +85,14 @@ fn parse(bucket: common::api::buckets::Bucket, sealer: &Sealer) -> Result<Bucket
         endpoint: bucket.endpoint.as_deref().map(parse_endpoint).transpose()?,
         region: bucket.region,
         access_key: bucket.access_key,
+        keeps_versions: false,
     })
 }
 
-async fn try_out(bucket: &Bucket, sealer: &Sealer) -> io::Result<Store> {
+async fn try_out(bucket: &Bucket, sealer: &Sealer) -> io::Result<(Store, bool)> {
     let store = Store::open(bucket, sealer, SHORT)?;
-    store.try_out().await?;
-    Ok(store)
+    let keeps_versions = store.try_out().await?;
+    Ok((store, keeps_versions))
 }
 
 /// The known buckets that are this one under another address: it has a backup of theirs.

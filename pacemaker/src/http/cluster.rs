@@ -89,6 +89,10 @@ async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
     api.replica.read(|state| {
         let problems = &mut status.problems;
         problems.extend(state.problems_of_data());
+        // `pm dev` has no authority, and nobody expects it to survive its machine.
+        if api.authority.is_some() {
+            problems.extend(state.problems_of_copies());
+        }
         problems.extend(state.problems_of_standbys());
         problems.extend(state.problems_of_certificates(wall_clock()));
         problems.extend(state.problems_of_backups(wall_clock()));

@@ -12,7 +12,7 @@ use common::api::{
     AppendQuery, JobFilter, JobLogQuery, LOG_END, LOG_OFFSET, WATCH_SECONDS, WatchQuery,
 };
 use common::id::JobId;
-use common::job::Job;
+use common::job::{Job, JobKind};
 use common::rights::UserRole;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -52,8 +52,11 @@ async fn list(api: Arc<Api>, call: Call<(), JobFilter>) -> ApiResult<Vec<Job>> {
             let place = Scope::Application(application);
             call.caller.may(state, UserRole::Viewer, place)
         };
-        let with_runs = filter.runs.unwrap_or_default();
-        state.jobs_seen(filter.application, filter.before, with_runs, limit, sees)
+        let is_listed = |kind: JobKind| {
+            (kind != JobKind::Run || filter.runs == Some(true))
+                && (!kind.is_about_data() || filter.data == Some(true))
+        };
+        state.jobs_seen(filter.application, filter.before, is_listed, limit, sees)
     });
     Ok(jobs)
 }

@@ -6,15 +6,19 @@ use std::sync::Arc;
 
 use common::api::NoQuery;
 use common::api::notifications::{
-    ADD, ChannelKind, ChannelScope, ChannelView, LIST, MailServerRequest, NewChannel, Notification,
-    REMOVE, SET_MAIL_SERVER, TEST,
+    ADD, ChannelKind, ChannelScope, ChannelView, HEARTBEAT, HeartbeatRequest, HeartbeatView, LIST,
+    MailServerRequest, NewChannel, Notification, REMOVE, SET_HEARTBEAT, SET_MAIL_SERVER, TEST,
 };
 use common::id::ChannelId;
 use common::rights::UserRole;
 use http::StatusCode;
 use pacemaker_core::State;
-use pacemaker_core::command::{AddChannel, Command, NoteDelivery, RemoveChannel, SetMailServer};
-use pacemaker_core::records::notifications::{Channel, Delivery, MailServer, Subscription};
+use pacemaker_core::command::{
+    AddChannel, Command, NoteDelivery, RemoveChannel, SetHeartbeat, SetMailServer,
+};
+use pacemaker_core::records::notifications::{
+    Channel, Delivery, Heartbeat, MailServer, Subscription,
+};
 use pacemaker_core::records::people::Scope;
 
 use crate::http::Api;
@@ -32,6 +36,8 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed(&ADD, add),
         typed(&REMOVE, remove),
         typed(&TEST, test),
+        typed(&HEARTBEAT, heartbeat),
+        typed(&SET_HEARTBEAT, set_heartbeat),
         typed(&SET_MAIL_SERVER, set_mail_server),
     ]
 }
@@ -175,15 +181,7 @@ async fn test(api: Arc<Api>, call: Call<ChannelId>) -> ApiResult<()> {
     api.sender()
         .send(&channel.subscription, &delivery, TEST_PATIENCE)
         .await
-        .map_err(|why| {
-            let detail = format!("{}: {why}.", channel.subscription.receiver);
-            Failure::new(
-                StatusCode::BAD_GATEWAY,
-                "channel_unusable",
-                "The message was not delivered.",
-                detail,
-            )
-        })?;
+        .map_err(|reason| undelivered(&channel.subscription.receiver, &reason))?;
     if channel.failure.is_some() {
         let note = NoteDelivery {
             channel: call.path,
@@ -225,4 +223,44 @@ async fn set_mail_server(
     api.propose(call.key.once(Command::SetMailServer(SetMailServer(server))))
         .await
         .map(drop)
+}
+
+async fn heartbeat(api: Arc<Api>, _: Call) -> ApiResult<HeartbeatView> {
+    let heartbeat = api
+        .replica
+        .read(|state| state.notifications().heartbeat.clone());
+    Ok(HeartbeatView {
+        receiver: heartbeat.map(|one| one.receiver),
+    })
+}
+
+async fn set_heartbeat(api: Arc<Api>, call: Call<(), NoQuery, HeartbeatRequest>) -> ApiResult<()> {
+    let mut heartbeat = None;
+    if let Some(url) = call.body.url.as_ref().map(|url| url.reveal().trim()) {
+        let receiver = receiver_of(ChannelKind::Webhook, url)
+            .map_err(|reason| Failure::bad_request("channel_invalid", reason))?;
+        let new = heartbeat.insert(Heartbeat {
+            address: api.one_offs.sealer.seal(ADDRESS, url),
+            receiver,
+        });
+        api.sender()
+            .beat(new)
+            .await
+            .map_err(|reason| undelivered(&new.receiver, &reason))?;
+    }
+    api.propose(
+        call.key
+            .once(Command::SetHeartbeat(SetHeartbeat(heartbeat))),
+    )
+    .await
+    .map(drop)
+}
+
+fn undelivered(receiver: &str, reason: &str) -> Failure {
+    Failure::new(
+        StatusCode::BAD_GATEWAY,
+        "channel_unusable",
+        "The message was not delivered.",
+        format!("{receiver}: {reason}."),
+    )
 }

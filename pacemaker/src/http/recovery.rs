@@ -8,6 +8,7 @@ use common::id::{ApplicationId, ServiceName};
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, OrderRecovery};
 
+use super::backups::not_copied;
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::ApiResult;
@@ -21,6 +22,7 @@ async fn archive(
     call: Call<(ApplicationId, ServiceName)>,
 ) -> ApiResult<ArchiveView> {
     let ((application, service), now) = (call.path, api.replica.now());
+    complete_archive(&api, application, &service).await?;
     let view = |state: &State| state.archive_view(application, &service, now);
     Ok(api.replica.read(view)?)
 }
@@ -37,4 +39,23 @@ async fn recover(
     });
     api.propose(call.key.once(command)).await?;
     Ok(())
+}
+
+/// Adds what only the bucket knows to the archive of a lost service, before a source is chosen.
+pub(super) async fn complete_archive(
+    api: &Api,
+    application: ApplicationId,
+    service: &ServiceName,
+) -> ApiResult<()> {
+    if !api
+        .replica
+        .read(|state| state.is_lost(application, service))
+    {
+        return Ok(());
+    }
+    let read = api
+        .backups()
+        .read_index(&(application, service.clone()))
+        .await;
+    read.map_err(|error| not_copied(service, &error))
 }

@@ -16,6 +16,9 @@ use common::id::{ApplicationId, NodeId};
 use futures_util::{StreamExt as _, stream};
 use http::StatusCode;
 use pacemaker_core::command::{self, AbortJob, Command};
+use pacemaker_core::instances::ClientPurpose;
+use pacemaker_core::records::applications::VersionTarget;
+use pacemaker_core::records::settings::Sealed;
 
 use crate::http::Api;
 use crate::http::authentication::Caller;
@@ -25,8 +28,6 @@ use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Path;
 use crate::one_off::{NotRun, SEALED_COMMAND, beginning};
 use crate::random::random_key;
-use pacemaker_core::records::applications::VersionTarget;
-use pacemaker_core::records::settings::Sealed;
 
 /// The most bytes in all arguments of a command; the kernel accepts more.
 const COMMAND_MAX_BYTES: usize = 512 * 1024;
@@ -46,9 +47,9 @@ async fn run(
     let program = program_of(&wanted.command)?;
     let (node, mut assigned) = match wanted.instance {
         Some(resident) => api.one_offs.beside(application, resident)?,
-        None if is_client(&wanted.command, || has_images(&api, application)) => {
-            api.one_offs.draw_client(application, &[])?
-        }
+        None if is_client(&wanted.command, || has_images(&api, application)) => api
+            .one_offs
+            .draw_client((application, ClientPurpose::User), &[])?,
         None => {
             let instance_type = wanted.instance_type.as_ref();
             api.one_offs.draw(application, instance_type, &[])?

@@ -87,7 +87,11 @@ async fn restore(
             service,
         });
         api.propose(call.key.once(command)).await?;
-        return Ok(OrderAccepted { order: 0, at: None });
+        return Ok(OrderAccepted {
+            order: 0,
+            at: None,
+            job: None,
+        });
     }
     if let Some(name) = copy {
         if of.is_some() {
@@ -105,6 +109,9 @@ async fn restore(
     }
     if let Some(origin) = &of {
         may_use(&api, &call.caller, origin)?;
+    } else if backup.is_none() {
+        api.catch_up().await;
+        super::recovery::complete_archive(&api, application, &service).await?;
     }
     let command = OrderBackup {
         application,
@@ -272,8 +279,10 @@ pub(super) fn last_order_of_files(
     let accepted = api.replica.read(|state| {
         let application = state.applications().get(&application)?;
         let (owner, name) = state.owner_of_files(application, service).ok()?;
+        let order = owner.backups.get(name)?.orders;
         Some(OrderAccepted {
-            order: owner.backups.get(name)?.orders,
+            order,
+            job: state.job_of_order(owner.id, name, Some(order)),
             at: Some(Origin {
                 application: owner.id,
                 service: name.clone(),

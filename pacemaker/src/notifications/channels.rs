@@ -67,7 +67,14 @@ impl Sender {
                 ChannelKind::Ntfy => ntfy::request,
                 ChannelKind::Webhook => |request, _, message| request.json(message),
             };
-            post(&address, format, message, &id).await
+            call(&address, |client, url| {
+                format(
+                    client.post(url.clone()).header(IDEMPOTENCY_KEY, &id),
+                    url,
+                    message,
+                )
+            })
+            .await
         };
         let in_time = tokio::time::timeout(patience, sending).await;
         in_time.unwrap_or_else(|_| Err(format!("no response within {} s", patience.as_secs())))
@@ -79,11 +86,9 @@ type Format = fn(RequestBuilder, &Url, &Notification) -> RequestBuilder;
 
 /// Follows no redirect, and shows nothing of the response but its status: users choose the URL, and the request comes
 /// from inside the cluster's network.
-async fn post(
+pub(super) async fn call(
     address: &str,
-    format: Format,
-    message: &Notification,
-    id: &str,
+    request: impl FnOnce(&reqwest::Client, &Url) -> RequestBuilder,
 ) -> Result<(), String> {
     let url = Url::parse(address).map_err(|error| error.to_string())?;
     let failed = |error: reqwest::Error| {
@@ -92,12 +97,7 @@ async fn post(
         "no connection to the receiver: the pacemaker's log says why".to_owned()
     };
     let client = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none());
-    let request = client
-        .build()
-        .map_err(failed)?
-        .post(url.clone())
-        .header(IDEMPOTENCY_KEY, id);
-    let status = format(request, &url, message)
+    let status = request(&client.build().map_err(failed)?, &url)
         .send()
         .await
         .map_err(failed)?

@@ -33,7 +33,7 @@ const FORECAST_SECONDS: (u64, u64) = (7 * 24 * 3_600, 6 * 3_600);
 const TRAFFIC_SECONDS: (u64, u64) = (60, 10);
 /// For how many TTLs a condition must hold before it is reported, and be gone before it is over. The cluster replaces
 /// the instances of a lost machine in less, and an agent restarts in less.
-const SETTLED_TTLS: u32 = 5;
+pub(super) const SETTLED_TTLS: u32 = 5;
 /// The most changes in one entry of the log, which stays far below a megabyte.
 const CHANGES_MAX: usize = 100;
 

@@ -135,14 +135,16 @@ impl ServiceDuty {
                 let words = error.to_string();
                 if words != *told {
                     tracing::info!(%job, %error, "could not prepare the services of an application: trying again");
-                    self.tell(job, &format!("waiting: {words}\n")).await;
+                    self.logs
+                        .add_line(job, &format!("waiting: {words}\n"))
+                        .await;
                     *told = words;
                 }
                 return AttemptOutcome::RetryAfter(RETRY_PAUSE);
             }
         };
         for line in unknown_credentials(work, &credentials) {
-            self.tell(job, &line).await;
+            self.logs.add_line(job, &line).await;
         }
         let command = Command::RecordServices(RecordServices { job, credentials });
         match self.leading.propose(command).await {
@@ -179,7 +181,7 @@ impl ServiceDuty {
             let line = format!(
                 "notice: the manifest no longer has service `{name}`; its data is kept until `pm service delete {application} {name}`\n"
             );
-            self.tell(work.job, &line).await;
+            self.logs.add_line(work.job, &line).await;
         }
     }
 
@@ -197,7 +199,9 @@ impl ServiceDuty {
             Some(overrides_in_words(&overrides, work.name.as_str()))
         });
         for warning in warnings.unwrap_or_default() {
-            self.tell(work.job, &format!("notice: {warning}\n")).await;
+            self.logs
+                .add_line(work.job, &format!("notice: {warning}\n"))
+                .await;
         }
     }
 
@@ -213,7 +217,7 @@ impl ServiceDuty {
                     "notice: service `{}` gets no standby, because it is on an administrator's server; only managed servers have one\n",
                     service.name
                 );
-                self.tell(work.job, &line).await;
+                self.logs.add_line(work.job, &line).await;
             }
         }
     }
@@ -287,23 +291,6 @@ impl ServiceDuty {
             }
         }
         Ok(credentials)
-    }
-
-    /// Adds a line to the log of a job, for users who follow it.
-    async fn tell(&self, job: JobId, line: &str) {
-        let mut offset = 0;
-        // If the offset is wrong, the error has the right one.
-        for _ in 0..2 {
-            let line = Bytes::copy_from_slice(line.as_bytes());
-            match self.logs.append(job, offset, line).await {
-                Err(ShareError::Append(AppendError::Offset(length))) => offset = length,
-                Ok(_) => return,
-                Err(error) => {
-                    tracing::debug!(%job, %error, "could not write to a job's log why it is waiting");
-                    return;
-                }
-            }
-        }
     }
 }
 

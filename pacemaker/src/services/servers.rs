@@ -109,7 +109,7 @@ impl ManagedService<'_> {
 
 /// The password of a server's administrator. It is always the same for a service, so it is stored nowhere but on the
 /// server and where it is needed.
-pub(super) fn password(sealer: &Sealer, owner: ApplicationId, service: &ServiceName) -> Secret {
+pub(crate) fn password(sealer: &Sealer, owner: ApplicationId, service: &ServiceName) -> Secret {
     sealer.password(&format!("the server of {owner} {service}"))
 }
 

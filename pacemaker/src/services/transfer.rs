@@ -96,6 +96,13 @@ impl Transfer {
         self.copies() != Copies::All
     }
 
+    /// Creates the application's account and an empty database on a new server. The password is the same as before.
+    pub(crate) async fn create(&self) -> io::Result<()> {
+        super::providing::in_time(self.provider.make(self.order.clone()))
+            .await
+            .map(drop)
+    }
+
     /// The size of the service in bytes, if its server reports it.
     pub(crate) async fn size(&self) -> io::Result<Option<u64>> {
         self.provider.size(self.order.clone()).await

@@ -6,18 +6,23 @@
 use std::process::{Command, Stdio};
 
 use common::api::applications::{ServiceView, VIEW};
-use common::api::buckets::{UNKNOWN, UnknownBackup};
+use common::api::buckets::{ADOPT, AdoptRequest, UNKNOWN, UnknownBackup};
+use common::api::services::RestoreRequest;
 use common::api::{ApplicationView, NoQuery};
 use common::time::Timestamp;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::DOING;
-use crate::connection::Connection;
-use crate::error::CommandError;
+use crate::connection::{Connection, idempotency_key};
+use crate::error::{CommandError, code};
 use crate::output::ago;
+use crate::service::{describe_restore, follow_order, order_restore};
 use crate::suggestion::typed_application;
 
 /// How the name of an object begins that belongs to an archive, and is no backup by itself.
 const ARCHIVE_PART: &str = "0-";
+/// The restores that are followed at once. The cluster decides how many of them run.
+const AT_ONCE: usize = 16;
 
 /// A service whose data was on a lost machine.
 struct LostService<'a> {
@@ -42,32 +47,41 @@ pub(super) async fn restore_missing(
     for failure in &newer.failures {
         connection.progress.line(&format!("notice: {failure}"));
     }
-    let mut is_complete = true;
-    for application in &applications {
-        let services = application.services.iter();
-        for service in services.filter(|service| service.of.is_none() && service.missing.is_some())
-        {
-            let lost = LostService {
-                connection,
-                application,
-                service,
-            };
-            let source = lost.restore(&newer.unknown).await?;
-            is_complete &= source.is_some();
-            let (typed, name) = (typed_application(application), &service.name);
-            connection.progress.line(&match source {
-                Some(source) => format!("restored `{name}` of `{}` from {source}", application.name),
-                None => format!("could not restore `{name}`: `pm service show {typed} {name}` says what you can do"),
-            });
-        }
-    }
-    Ok(is_complete)
+    let lost = applications.iter().flat_map(|application| {
+        let services = application
+            .services
+            .iter()
+            .filter(|service| service.of.is_none() && service.missing.is_some());
+        services.map(move |service| LostService {
+            connection,
+            application,
+            service,
+        })
+    });
+    let restores = stream::iter(lost).map(async |lost| {
+        let restored = lost.restore(&newer.unknown).await?;
+        let (typed, name) = (typed_application(lost.application), &lost.service.name);
+        connection.progress.line(&match &restored {
+            Some(service) => describe_restore(lost.application, service),
+            None => format!(
+                "could not restore `{name}`: `pm service show {typed} {name}` says what you can do"
+            ),
+        });
+        Ok::<_, CommandError>(restored.is_some())
+    });
+    let outcomes: Vec<bool> = restores.buffer_unordered(AT_ONCE).try_collect().await?;
+    Ok(!outcomes.contains(&false))
 }
 
 impl LostService<'_> {
-    /// Tries the newest of the `unknown` backups, the archive, and the other backups. Returns the one that worked.
-    async fn restore(&self, unknown: &[UnknownBackup]) -> Result<Option<String>, CommandError> {
-        let (application, name) = (self.application, &self.service.name);
+    /// Adopts the newest of the `unknown` backups, and lets the cluster choose. If that fails, tries each backup.
+    async fn restore(
+        &self,
+        unknown: &[UnknownBackup],
+    ) -> Result<Option<ServiceView>, CommandError> {
+        let (connection, application, name) =
+            (self.connection, self.application, &self.service.name);
+        let action = format!("restore `{name}` of `{}`", application.name);
         let folder = format!("/{}/{}/{name}/", application.workspace, application.name);
         let newest = unknown.iter().find(|backup| {
             backup
@@ -75,62 +89,71 @@ impl LostService<'_> {
                 .split_once(&folder)
                 .is_some_and(|(_, file)| !file.starts_with(ARCHIVE_PART))
         });
-        let is_adopted =
-            newest.is_some_and(|backup| self.attempt(&["backup", "--adopt", &backup.object]));
-        let view = self
-            .connection
-            .client
-            .get(&VIEW, application.id, &NoQuery {})
-            .await;
-        let services = view.map_err(self.connection.failed(DOING))?.services;
-        let backups = services
-            .into_iter()
-            .filter(|service| service.name == *name)
-            .flat_map(|service| service.backups);
-        // Replaced data and copies were on the lost machine too.
-        let mut backups: Vec<_> = backups
-            .filter(|backup| !backup.is_replaced_data() && backup.copy.is_none())
-            .collect();
-        backups.sort_by_key(|backup| std::cmp::Reverse(backup.at));
-
-        let sources = backups.iter().map(|backup| {
-            let source = format!("backup {} ({})", backup.number, ago(backup.at));
-            ("--backup", backup.number.to_string(), source)
-        });
-        let mut sources: Vec<_> = sources.collect();
-        if self.service.server.is_some() {
-            let source = "its archive, as far as the cluster's backup knew it".to_owned();
-            sources.insert(
-                usize::from(is_adopted).min(sources.len()),
-                ("--to", "latest".to_owned(), source),
-            );
+        let adopted = match newest {
+            Some(backup) => self.report(self.adopt(backup, &action).await)?,
+            None => None,
+        };
+        let numbers = adopted
+            .as_ref()
+            .unwrap_or(self.service)
+            .sources()
+            .filter_map(|copy| copy.backup);
+        for backup in [None].into_iter().chain(numbers.map(Some)) {
+            let request = RestoreRequest {
+                backup,
+                ..RestoreRequest::default()
+            };
+            let outcome = order_restore(connection, (application, name), &request, &action).await;
+            // Only a source that the cluster has tried in vain justifies older data. After other errors, users try again.
+            let is_unusable = outcome
+                .as_ref()
+                .is_err_and(|error| error.code == code::FAILED);
+            let restored = self.report(outcome)?;
+            if !is_unusable {
+                return Ok(restored);
+            }
         }
-        let mut sources = sources.into_iter();
-        let working =
-            sources.find(|(flag, value, _)| self.attempt(&["restore", "--yes", flag, value]));
-        Ok(working.map(|(.., source)| source))
+        Ok(None)
     }
 
-    /// Runs a verb of `pm service`, and prints its error if it fails.
-    fn attempt(&self, verb: &[&str]) -> bool {
-        let mut command = Command::new("/proc/self/exe");
-        command
-            .arg("service")
-            .args(verb)
-            .args(["--url", &self.connection.url]);
-        command.args(["--workspace", self.application.workspace.as_str()]);
-        command.args(["--", &self.application.name, self.service.name.as_str()]);
-        // The login that `pm up` has saved applies.
-        command
-            .env_remove("PM_TOKEN")
-            .env_remove("PM_CA")
-            .stdin(Stdio::null());
-        let why = match command.output() {
-            Ok(output) if output.status.success() => return true,
-            Ok(output) => String::from_utf8_lossy(&output.stderr).into_owned(),
-            Err(error) => error.to_string(),
+    async fn adopt(
+        &self,
+        backup: &UnknownBackup,
+        action: &str,
+    ) -> Result<ServiceView, CommandError> {
+        let request = AdoptRequest {
+            application: self.application.id,
+            service: self.service.name.clone(),
+            object: backup.object.clone(),
         };
-        self.connection.progress.line(why.trim());
-        false
+        let accepted = self
+            .connection
+            .client
+            .change(&ADOPT, (), &request, Some(&idempotency_key()?))
+            .await;
+        let accepted = accepted.map_err(self.connection.failed(action))?;
+        follow_order(
+            self.connection,
+            (request.application, &request.service),
+            accepted,
+            action,
+        )
+        .await
+    }
+
+    /// Prints a failure, so that the next source can be tried. Only Ctrl-C ends the whole restore.
+    fn report(
+        &self,
+        outcome: Result<ServiceView, CommandError>,
+    ) -> Result<Option<ServiceView>, CommandError> {
+        match outcome {
+            Err(error) if error.code != "interrupted" => {
+                self.connection
+                    .progress
+                    .line(&format!("notice: could not {}: {}", error.doing, error.why));
+                Ok(None)
+            }
+            outcome => outcome.map(Some),
+        }
     }
 }

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use common::replication::Lineage;
+use common::wal_archive::position;
 use host::{remove_if_present, sync_directory};
 
 use super::member::{FORCED, Member, log, standby_signal};
@@ -162,13 +163,6 @@ fn end_of_timeline(history: &str, timeline: u32) -> Option<&str> {
         let mut fields = line.split_whitespace();
         (fields.next()?.parse() == Ok(timeline)).then(|| fields.next())?
     })
-}
-
-/// Parses a position such as `0/3000148`.
-fn position(text: &str) -> Option<u64> {
-    let (high, low) = text.split_once('/')?;
-    let half = |digits| u32::from_str_radix(digits, 16).ok().map(u64::from);
-    Some(half(high)? << 32 | half(low)?)
 }
 
 #[cfg(test)]

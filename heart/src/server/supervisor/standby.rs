@@ -5,6 +5,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use common::replication::{Lineage, Partner, ServerStage, SupervisorRequest};
+use common::wal_archive::SLOT;
 use pacemaker_client::supervisor::ask;
 use tokio::time::Instant;
 
@@ -25,6 +26,8 @@ const START_STUCK_AFTER: Duration = Duration::from_secs(300);
 /// The time limit for a primary's description, which includes measuring its files.
 const DESCRIPTION_LIMIT: Duration = Duration::from_secs(5);
 
+/// The shortest time for which a standby keeps log: two rounds of the archive.
+const LOG_KEPT: Duration = Duration::from_secs(120);
 /// A query for the position up to which the log is applied, and whether more is arriving.
 const PROGRESS: &str = "SELECT pg_last_wal_replay_lsn()::text, EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')";
 
@@ -53,6 +56,7 @@ pub(super) async fn follow(
                     return Err(error);
                 }
                 () = until_stuck(member, primary, &mut has_streamed) => can_stream = false,
+                never = keep_recent_log(member) => match never {},
             }
             log("could not catch up with the primary");
             step_down(member, postgres).await;
@@ -155,6 +159,26 @@ async fn until_stuck(member: &Member, primary: Partner, has_streamed: &mut bool)
             }
             pause(LOOK_PAUSE).await;
         }
+    }
+}
+
+/// Keeps the log of the last minutes, so that the archive can continue here after a failover.
+async fn keep_recent_log(member: &Member) -> Infallible {
+    let create = "SELECT pg_create_physical_replication_slot($1, true) \
+        WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1)";
+    let advance = "SELECT pg_replication_slot_advance(slot_name, $2::text::pg_lsn) FROM pg_replication_slots \
+        WHERE slot_name = $1 AND restart_lsn < $2::text::pg_lsn";
+    let mut earlier: Option<String> = None;
+    loop {
+        let round = in_time(async {
+            let client = member.connect().await?;
+            client.execute(create, &[&SLOT]).await?;
+            client.execute(advance, &[&SLOT, &earlier]).await?;
+            client.query_one(PROGRESS, &[]).await
+        });
+        // It fails while PostgreSQL is starting, which `until_stuck` reports.
+        let applied = round.await.map(|row| earlier = row.get(0));
+        pause(applied.map_or(RETRY_PAUSE, |()| LOG_KEPT)).await;
     }
 }
 

@@ -75,7 +75,7 @@ async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
             }
             p .hint { "Started" @if let Some(by) = &job.by { " by " (author(by)) } " " (time(job.created)) }
             @if let Some(failure) = &job.failure { (why(job, failure)) }
-            @if job.state == JobState::Succeeded && job.kind != JobKind::Run && !view.urls.is_empty() {
+            @if job.state == JobState::Succeeded && job.kind != JobKind::Run && !job.kind.is_about_data() && !view.urls.is_empty() {
                 p { "Available at " @for url in &view.urls { a href=(url) rel="noreferrer" { (url) } " " } }
             }
             (phases(job))
@@ -213,6 +213,9 @@ pub(super) fn title(job: &Job, application: Option<&ApplicationView>) -> String 
         JobKind::Deregister => format!("Removal of version {version}"),
         JobKind::Delete => "Deletion".to_owned(),
         JobKind::Run => "One-off command".to_owned(),
+        JobKind::Backup => "Backup".to_owned(),
+        JobKind::Restore => "Restore".to_owned(),
+        JobKind::Move => "Move of data".to_owned(),
     }
 }
 

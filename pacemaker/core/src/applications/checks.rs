@@ -65,6 +65,17 @@ pub(crate) fn check_idle(application: &Application) -> Result<(), Rejection> {
 }
 
 pub(crate) fn check_busy(application: &Application) -> Result<(), Rejection> {
+    // A new version could add a directory that the move does not know. Moves of protocol version 3 allowed that.
+    if application
+        .departure()
+        .is_some_and(|order| !application.is_held || order.stage.is_some())
+    {
+        let reason = format!(
+            "`{}` is being moved: wait, or abort its job, which `pm job list` shows",
+            application.name
+        );
+        return Err(reject(RejectionCode::Busy, reason));
+    }
     match application.job {
         None => Ok(()),
         Some(job) => Err(reject(

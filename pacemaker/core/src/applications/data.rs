@@ -94,6 +94,16 @@ impl State {
         self.nodes.get(&self.node_by_key(key)?)
     }
 
+    /// The best node for an application's files, wherever they are now.
+    pub(super) fn new_node_for(&self, application: &Application) -> Option<NodeId> {
+        let mut versions = application.versions.values();
+        let mut version = versions
+            .rfind(|version| version.directories().next().is_some())?
+            .clone();
+        version.follow_data(None);
+        self.node_for_files(&version.spec)
+    }
+
     /// Returns the node that can run every type of a version and has the fewest instances.
     fn node_for_files(&self, spec: &VersionSpec) -> Option<NodeId> {
         let suits_all = |node: &&NodeRecord| {
@@ -143,27 +153,18 @@ impl Transition<'_> {
         }
     }
 
-    /// Chooses another node for the files of an application. Returns false if none can run it.
-    pub(super) fn choose_files_anew(&mut self, id: ApplicationId, lost: NodeId) -> bool {
-        let Some(application) = self.state.applications.get(&id) else {
-            return false;
-        };
-        let versions = application.versions.values();
-        let newest = versions
-            .rev()
-            .find(|version| version.directories().next().is_some());
-        let node = newest.and_then(|version| {
-            let mut version = version.clone();
-            version.follow_data(None);
-            let node = self.state.node_for_files(&version.spec)?;
-            (node != lost).then_some(node)
-        });
+    /// Chooses another node for the files of an application, if one can run it.
+    pub(super) fn choose_files_anew(&mut self, id: ApplicationId, lost: NodeId) {
+        let application = self.state.applications.get(&id);
+        let node = application
+            .and_then(|one| self.state.new_node_for(one))
+            .filter(|node| *node != lost);
         let Some(key) = node
             .and_then(|node| self.state.nodes.get(&node))
             .map(|record| record.node.description.key.clone())
         else {
             // The application waits for a suitable node.
-            return false;
+            return;
         };
         if let Some(application) = self.application(id) {
             application.data_node = node;
@@ -171,6 +172,5 @@ impl Transition<'_> {
                 version.follow_data(Some(&key));
             }
         }
-        true
     }
 }

@@ -5,12 +5,12 @@
 //!                     ├─ pm service restore --empty ─► another node, without data
 //!                     └─ pm node readmit ────────────► the same node, with its data
 //! ```
-//! Restoring a backup of a database requires a server. So the empty server runs during the restore, and a release
-//! learns its address. That release continues when the backup has been restored.
+//! The empty server of a database runs during its restore, but the application only learns its address afterwards.
 
 use common::api::nodes::StoredData;
 use common::id::{ApplicationId, NodeId, ServiceName, VersionNumber};
 use common::job::StepName;
+use common::protocol::ProtocolVersion;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditNote, Feature, LogCommand};
@@ -118,7 +118,7 @@ impl State {
     }
 
     /// True if the current version uses lost data.
-    pub(super) fn lacks_data(&self, application: &Application) -> bool {
+    pub(crate) fn lacks_data(&self, application: &Application) -> bool {
         let current = application.current_version();
         current.is_some_and(|version| self.check_data(application, version).is_err())
     }
@@ -156,28 +156,32 @@ impl State {
         services.try_for_each(|one| self.check_not_lost(application, &one.name))
     }
 
-    /// The release that knows the new server of a lost database and waits for its backup, which is restored there.
-    pub(crate) fn waiting_release<'a>(
-        &'a self,
-        application: &'a Application,
-    ) -> Option<&'a Version> {
-        let job = self.jobs.get(&application.job?)?;
-        let version = application.versions.get(&job.job.version_number)?;
-        let is_waiting = job.step() == Some(StepName::Services)
-            && version.credentials.is_some()
-            && self.check_data(application, version).is_err();
-        is_waiting.then_some(version)
+    /// True if the data of a service is lost, even if it is being restored.
+    #[must_use]
+    pub fn is_lost(&self, application: ApplicationId, service: &ServiceName) -> bool {
+        self.applications
+            .get(&application)
+            .is_some_and(|one| self.lost_directory(one, service).is_some())
     }
 
-    /// True if a backup cannot be restored yet because the new server of its database is not running.
-    #[must_use]
-    pub fn awaits_server(&self, application: ApplicationId, service: &ServiceName) -> bool {
-        let Some(application) = self.applications.get(&application) else {
-            return false;
-        };
-        self.server_of(application.id, service).is_some()
-            && self.lost_directory(application, service).is_some()
-            && self.waiting_release(application).is_none()
+    /// Refuses to replace lost data if no node could take it.
+    pub(crate) fn check_new_node(
+        &self,
+        application: &Application,
+        service: &ServiceName,
+    ) -> Result<(), Rejection> {
+        let lost = self
+            .lost_directory(application, service)
+            .map(|(owner, ..)| owner);
+        let homeless = lost.filter(|owner| {
+            owner.data_node.is_some_and(|node| !self.is_node(node))
+                && self.new_node_for(owner).is_none()
+        });
+        homeless.map_or(Ok(()), |Application { name, .. }| {
+            let reason =
+                format!("no node can run `{name}`: `pm why {name}` says what each one lacks");
+            Err(reject(RejectionCode::NotOffered, reason))
+        })
     }
 
     /// Refuses to readmit a removed node while a backup replaces its data.
@@ -210,7 +214,7 @@ impl State {
     }
 
     /// The lost directory of one service.
-    fn lost_directory<'a>(
+    pub(crate) fn lost_directory<'a>(
         &'a self,
         application: &'a Application,
         service: &ServiceName,
@@ -223,20 +227,24 @@ impl State {
     }
 
     fn loss_in_words(&self, data: &StoredData, node: NodeId) -> String {
+        let owner = self
+            .owner_of_data(data)
+            .filter(|owner| self.is_restoring(owner, &data.service));
+        if let Some(job) = owner.and_then(|owner| self.job_of_service(owner.id, &data.service)) {
+            return format!("it is being restored; `pm job follow {job}` shows the progress");
+        }
         let StoredData {
             workspace,
             application,
             service,
-            backup,
+            fallback,
+            ..
         } = data;
         let restore = format!("pm service restore {application} {service}");
         let workspace = workspace_flag(workspace);
-        let backup = backup.as_ref().map_or_else(
+        let backup = fallback.as_ref().map_or_else(
             || "there is no backup".to_owned(),
-            |backup| {
-                let (number, at) = (backup.number, backup.at);
-                format!("`{restore}{workspace}` restores backup {number} from {at}")
-            },
+            |copy| format!("`{restore}{workspace}` restores {}", copy.dated_name()),
         );
         let removed = self.removed_nodes.get(&node);
         let name = removed.map_or_else(String::new, |record| {
@@ -278,14 +286,12 @@ impl Transition<'_> {
         let Some((owner, _, _)) = self.state.lost_directory(known, service) else {
             return Ok(());
         };
-        let (id, name) = (owner.id, owner.name.clone());
+        let id = owner.id;
+        self.state.check_new_node(known, service)?;
         let Some(gone) = owner.data_node.filter(|node| !self.state.is_node(*node)) else {
             return Ok(());
         };
-        if !self.choose_files_anew(id, gone) {
-            let why = format!("no node can run `{name}`: `pm why {name}` says what each one lacks");
-            return Err(reject(RejectionCode::NotOffered, why));
-        }
+        self.choose_files_anew(id, gone);
         // The number is a time in seconds, so that no node has an older directory of this name.
         let number = u32::try_from(self.now().0 / 1000).unwrap_or(u32::MAX);
         if let Some(owner) = self.application(id) {
@@ -316,8 +322,19 @@ impl Transition<'_> {
         let Some((id, name)) = lost.map(|(owner, name, _)| (owner.id, name.clone())) else {
             return;
         };
+        let needs_release = self.state.protocol >= ProtocolVersion::FOURTH
+            && id != application
+            && known.is_some_and(|known| {
+                !self.state.is_restoring(known, service)
+                    || known
+                        .current_version()
+                        .is_some_and(|version| version.spec.release.is_some())
+            });
         if let Some(owner) = self.application(id) {
             owner.lost.remove(&name);
+        }
+        if needs_release && let Some(known) = self.application(application) {
+            known.needs_release = true;
         }
         self.tell_owner(id);
     }

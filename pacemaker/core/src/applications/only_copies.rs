@@ -3,10 +3,12 @@
 //! This is the data in directories. A managed server has one too (`services::servers`), which contains another
 //! application's database.
 
+use common::api::data_copies::CopyKind;
 use common::api::nodes::StoredData;
 use common::id::{NodeId, ServiceName};
+use common::protocol::ProtocolVersion;
 
-use crate::nodes::{data_in_words, move_command};
+use crate::nodes::{data_in_words, workspace_flag};
 use crate::records::applications::Application;
 use crate::records::outcome::{Rejection, RejectionCode, reject};
 use crate::state::State;
@@ -83,7 +85,32 @@ impl State {
     /// The command that moves the data of an application to another node.
     pub(crate) fn move_command(&self, owner: &Application) -> Option<String> {
         let data = self.stored_data(owner, owner.directory_names().next()?)?;
-        Some(move_command(&data))
+        self.command_to_move(&data)
+    }
+
+    /// The same for one service. It names a suitable node, if another one is better than its own.
+    pub(crate) fn command_to_move(&self, data: &StoredData) -> Option<String> {
+        let (owner, _) = self
+            .owner_of_files(self.owner_of_data(data)?, &data.service)
+            .ok()?;
+        let target = self
+            .new_node_for(owner)
+            .filter(|node| Some(*node) != owner.data_node);
+        let target = target.map_or_else(|| "NODE".to_owned(), |node| node.to_string());
+        Some(format!(
+            "`pm service move {} {} --to {target}{}`",
+            data.application,
+            data.service,
+            workspace_flag(&data.workspace)
+        ))
+    }
+
+    /// The application that has the service.
+    pub(crate) fn owner_of_data(&self, data: &StoredData) -> Option<&Application> {
+        self.application_by_name(
+            self.workspace_by_stub(&data.workspace)?.id,
+            &data.application,
+        )
     }
 
     /// Describes the content of a directory by the service that its users know.
@@ -94,7 +121,19 @@ impl State {
     ) -> Option<StoredData> {
         let (application, service) = self.as_service(owner, directory)?;
         let backups = application.backups.get(service);
+        let node = owner
+            .lost
+            .get(directory)
+            .map(|lost| lost.node)
+            .or(owner.data_node);
+        let mut copies = self
+            .copies_of(application, service)
+            .into_iter()
+            .filter(|copy| {
+                copy.kind != CopyKind::Archive || self.protocol >= ProtocolVersion::FOURTH
+            });
         Some(StoredData {
+            fallback: copies.find(|copy| node.is_none_or(|node| copy.survives(node))),
             workspace: self.workspaces.get(&application.workspace)?.stub.clone(),
             application: application.name.clone(),
             service: service.clone(),
@@ -108,7 +147,7 @@ impl State {
 
     /// The service that a directory belongs to. The directory of a managed server belongs to a database of another
     /// application.
-    pub(super) fn as_service<'a>(
+    pub(crate) fn as_service<'a>(
         &'a self,
         owner: &'a Application,
         directory: &'a ServiceName,

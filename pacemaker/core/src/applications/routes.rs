@@ -176,8 +176,8 @@ impl State {
                 .map(|workspace| workspace.stub.to_string())
                 .unwrap_or_default(),
             instance_type: instance_type.name.clone(),
-            hold: (application.handover || application.is_held)
-                && instance_type.exclusive
+            hold: (application.is_resuming
+                || (application.handover || application.is_held) && instance_type.exclusive)
                 && backends.is_empty(),
             lacks_data: backends.is_empty() && self.lacks_data(application),
             timeouts: instance_type.timeouts,

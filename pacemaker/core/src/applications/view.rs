@@ -209,6 +209,9 @@ impl State {
                 under_way: backups
                     .and_then(|backups| backups.wanted.as_ref().map(BackupOrder::task)),
                 ended: backups.and_then(|backups| backups.ended.clone()),
+                copies: self.copies_of(application, &service.name),
+                risk: self.risk_of(application, &service.name),
+                job: self.job_of_service(application.id, &service.name),
             }
         };
         application.services.iter().map(view).collect()

@@ -83,7 +83,7 @@ impl State {
                 ];
                 let before = lines.len();
                 lines.extend(troubles.into_iter().flatten());
-                if lines.len() == before {
+                if lines.len() == before && instance.seen.state != InstanceState::Lost {
                     lines.push("it has passed its start check, and gets requests".to_owned());
                 }
             }
@@ -201,6 +201,14 @@ impl State {
         let node = self.nodes.get(&instance.node)?;
         let name = self.node_in_words(instance.node);
         if node.silent.contains(&Role::Heart) {
+            let application = self.applications.get(&instance.application)?;
+            let (version, _) = self.type_of(instance)?;
+            if let Some(advice) = version
+                .directories()
+                .find_map(|one| self.silent_machine(application, &one.name))
+            {
+                return Some(advice);
+            }
             return Some(format!(
                 "{name} is silent: if it does not come back, restart its agent, or add a node"
             ));

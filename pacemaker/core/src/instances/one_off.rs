@@ -7,11 +7,26 @@ use common::assignment::{AssignedInstance, PackageReference};
 use common::id::{ApplicationId, InstanceId, InstanceTypeName, NodeId};
 use common::instance::{InstanceGoal, InstanceState};
 use common::node::Role;
+use common::replication::CREDENTIAL;
+use common::secret::Hidden;
 
 use crate::nodes::suits;
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Rejection, RejectionCode, reject};
 use crate::state::State;
+
+/// What the client of a service is started for, which decides where it runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientPurpose {
+    /// A user's command, which sees the services as the application does.
+    User,
+    /// The leader's work on a database. It does not need the machine with the application's files, which may be lost.
+    Database,
+    /// The leader's work on the files.
+    Files,
+    /// Receiving the files on this node.
+    FilesOn(NodeId),
+}
 
 impl State {
     /// An instance of the current release and a node for it, preferably one that already has the release. Nodes in
@@ -37,14 +52,31 @@ impl State {
     /// If there is no release, or no node that could run it.
     pub fn one_off_client(
         &self,
-        application: ApplicationId,
+        (application, purpose): (ApplicationId, ClientPurpose),
         id: InstanceId,
         tried: &[NodeId],
     ) -> Result<(NodeId, AssignedInstance), Rejection> {
         let application = self.find_application(application)?;
-        let current = || to_run_in(application);
-        let version = self.waiting_release(application).map_or_else(current, Ok)?;
-        let version = on_system_of_node(self.with_all_services(application, version));
+        let mut version =
+            on_system_of_node(self.with_all_services(application, to_run_in(application)?));
+        if let Some(credentials) = &mut version.credentials {
+            self.add_present_addresses(application.id, credentials);
+            if purpose != ClientPurpose::User {
+                credentials.values_mut().for_each(connect_directly);
+            }
+        }
+        match purpose {
+            ClientPurpose::User | ClientPurpose::Files => {}
+            ClientPurpose::Database => {
+                version.follow_data(None);
+                version
+                    .spec
+                    .services
+                    .retain(|service| !service.is_directory());
+                version.spec.keep.clear();
+            }
+            ClientPurpose::FilesOn(node) => version.follow_data(Some(self.key_of(Some(node)))),
+        }
         self.one_off_of((application, &version), None, id, tried)
     }
 
@@ -67,11 +99,14 @@ impl State {
         }
         version.credentials = Some(credentials);
         version.spec.services = services;
-        let node = application.data_node.and_then(|node| self.nodes.get(&node));
-        // If that node is gone, no node has the files, and the empty key matches none.
-        let key = node.map_or("", |node| node.node.description.key.as_str());
-        version.follow_data(Some(key));
+        version.follow_data(Some(self.key_of(application.data_node)));
         version
+    }
+
+    /// If the node is gone, no node has its files, and the empty key matches none.
+    fn key_of(&self, node: Option<NodeId>) -> &str {
+        let node = node.and_then(|node| self.nodes.get(&node));
+        node.map_or("", |node| node.node.description.key.as_str())
     }
 
     fn one_off_of(
@@ -98,9 +133,9 @@ impl State {
             ));
         };
         let nodes = self.nodes.values().filter(|node| {
-            let is_heard = !node.silent.contains(&Role::Heart);
-            let is_new = !tried.contains(&node.node.id);
-            is_new && is_heard && node.takes_instances() && suits(&node.node.description, spec)
+            !tried.contains(&node.node.id)
+                && node.takes_commands()
+                && suits(&node.node.description, spec)
         });
         let has_it = |node: NodeId| {
             let mut instances = version
@@ -111,7 +146,7 @@ impl State {
         };
         let node = nodes.min_by_key(|node| {
             let id = node.node.id;
-            (!has_it(id), node.instances.len(), id)
+            (node.is_draining, !has_it(id), node.instances.len(), id)
         });
         let assigned = node.and_then(|node| {
             self.instance_of(
@@ -197,4 +232,12 @@ fn to_run_in(application: &Application) -> Result<&Version, Rejection> {
         );
         reject(RejectionCode::VersionState, why)
     })
+}
+
+/// Removes the mark that gives a process an own network, in which the new server of a lost database is unreachable.
+fn connect_directly(credentials: &mut Hidden<serde_json::Value>) {
+    if let Some(mut fields) = credentials.reveal().as_object().cloned() {
+        fields.remove(CREDENTIAL);
+        *credentials = Hidden::new(fields.into());
+    }
 }

@@ -42,7 +42,10 @@ pub(crate) fn stands(
             .filter(|instance| match goal {
                 None => true,
                 Some(InstanceGoal::Registered) => {
-                    level == Level::Placed || is_met(instance, InstanceGoal::Registered)
+                    // A version that only waits for a restore has not shown that it starts.
+                    level == Level::Placed
+                        || is_met(instance, InstanceGoal::Registered)
+                            && !application.has_holding_order()
                 }
                 Some(InstanceGoal::Running) => reaches(instance, level),
             })

@@ -36,16 +36,14 @@ impl State {
     ) -> Result<(NodeId, AssignedInstance), Rejection> {
         let workspace = self.find_workspace(stub)?;
         let known = self.application_by_name(workspace.id, name);
-        let hearts = self.nodes.values().filter(|node| {
-            node.has_role(Role::Heart)
-                && !node.silent.contains(&Role::Heart)
-                && node.takes_instances()
-                && !tried.contains(&node.node.id)
-        });
+        let hearts = self
+            .nodes
+            .values()
+            .filter(|node| node.takes_commands() && !tried.contains(&node.node.id));
         let chance = |node: NodeId| Digest::of(format!("{stub} {name} {node}").as_bytes());
         let chosen = hearts
             .map(|node| node.node.id)
-            .min_by_key(|node| chance(*node));
+            .min_by_key(|node| (self.is_draining(*node), chance(*node)));
         let instance_type = InstanceTypeName::parse(INSTANCE_TYPE);
         let plugin = PluginName::parse(RUNTIME);
         let (Some(node), Ok(instance_type), Ok(plugin)) = (chosen, instance_type, plugin) else {

@@ -44,6 +44,9 @@ impl LogCommand for AbortJob {
                 format!("job {id} has already ended"),
             ));
         }
+        if let Some(work) = change.state.data_jobs.get(&id).cloned() {
+            return change.abort_data_job(id, &work);
+        }
         if job.kind == JobKind::Run {
             change.end_run(id, JobState::Aborted, None);
             return Ok(Outcome::Done);
@@ -55,6 +58,9 @@ impl LogCommand for AbortJob {
             | JobKind::Promote
             | JobKind::Rollback
             | JobKind::Start
+            | JobKind::Backup
+            | JobKind::Restore
+            | JobKind::Move
             | JobKind::Run => {}
             JobKind::Stop | JobKind::Deregister => {
                 return cannot(format!(

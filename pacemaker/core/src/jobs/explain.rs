@@ -47,11 +47,9 @@ impl State {
     }
 
     pub(crate) fn last_failure(&self, application: &Application) -> Vec<String> {
-        let last = self
-            .jobs
-            .values()
-            .rev()
-            .find(|record| record.job.application == application.id);
+        let last = self.jobs.values().rev().find(|record| {
+            record.job.application == application.id && !record.job.kind.is_about_data()
+        });
         let Some((record, failure)) =
             last.and_then(|record| Some((record, record.job.failure.as_ref()?)))
         else {
@@ -110,6 +108,9 @@ impl State {
 
     /// What the step of a running job waits for.
     pub(crate) fn waits_of_job(&self, record: &JobRecord, sightings: &Sightings) -> Vec<String> {
+        if let Some(progress) = self.progress_of(record.job.id) {
+            return vec![progress];
+        }
         let waits = || {
             let work = StepContext::of(self, record)?;
             Some(work.step()?.waits(&work, sightings))
@@ -190,6 +191,9 @@ fn kind_in_words(kind: JobKind) -> &'static str {
         JobKind::Deregister => "deregistration",
         JobKind::Delete => "deletion",
         JobKind::Run => "command",
+        JobKind::Backup => "backup",
+        JobKind::Restore => "restore",
+        JobKind::Move => "move",
     }
 }
 

@@ -29,7 +29,7 @@ impl Transition<'_> {
     }
 
     /// Records a job that runs from now on.
-    pub(super) fn add_job(
+    pub(crate) fn add_job(
         &mut self,
         kind: JobKind,
         target: VersionTarget,

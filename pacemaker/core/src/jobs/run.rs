@@ -11,6 +11,7 @@ use common::assignment::{AssignedBuild, AssignedRun};
 use common::id::{ApplicationId, InstanceTypeName, JobId, NodeId};
 use common::instance::{Failure, FailureCode};
 use common::job::{JobFailure, JobKind, JobState, StepName};
+use common::protocol::ProtocolVersion;
 use common::secret::Secret;
 use common::time::Span;
 use serde::{Deserialize, Serialize};
@@ -67,6 +68,13 @@ impl LogCommand for StartRun {
         } = self.target;
         let application = change.state.find_application(id)?;
         application.check_own()?;
+        if application.has_holding_order() {
+            let reason = format!(
+                "the files of `{}` are being replaced or moved: try again in a moment",
+                application.name
+            );
+            return Err(reject(RejectionCode::Busy, reason));
+        }
         if application.runs.len() >= RUNS_PER_APPLICATION_MAX {
             let name = &application.name;
             return Err(reject(
@@ -80,7 +88,10 @@ impl LogCommand for StartRun {
         let job = change.state.running_job(application);
         let is_there = application.versions.contains_key(&version)
             && job.is_none_or(|job| job.job.kind != JobKind::Delete)
-            && node.is_some_and(|node| node.takes_instances());
+            && node.is_some_and(|node| {
+                node.takes_instances()
+                    || change.state.protocol >= ProtocolVersion::FOURTH && node.takes_commands()
+            });
         if !is_there {
             return Err(reject(
                 RejectionCode::NotOffered,
@@ -175,18 +186,27 @@ impl State {
 }
 
 impl Transition<'_> {
-    fn begin_run(&mut self, id: JobId, command: &StartRun) {
+    /// Starts the step of a job that has only one.
+    pub(crate) fn start_steps(&mut self, id: JobId) {
         let now = self.now();
+        for step in self
+            .job(id)
+            .into_iter()
+            .flat_map(|record| &mut record.job.steps)
+        {
+            step.state = JobState::Running;
+            step.started = Some(now);
+        }
+    }
+
+    fn begin_run(&mut self, id: JobId, command: &StartRun) {
+        self.start_steps(id);
         if let Some(record) = self.job(id) {
             record.builder = Some(command.node);
             record.run = Some(Run {
                 instance_type: command.instance_type.clone(),
                 command: command.command.clone(),
             });
-            for step in &mut record.job.steps {
-                step.state = JobState::Running;
-                step.started = Some(now);
-            }
         }
         if let Some(node) = self.node(command.node) {
             node.builds.insert(id);
@@ -196,7 +216,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Ends the job of a command. Its node ends the processes that are left.
+    /// Ends a job that has one step. The node of a command ends the processes that are left.
     pub(crate) fn end_run(&mut self, id: JobId, state: JobState, failure: Option<JobFailure>) {
         self.release_builder(id);
         let now = self.now();
@@ -217,7 +237,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Ends all commands of an application that is being deleted.
+    /// Ends all commands of an application.
     pub(crate) fn end_runs(&mut self, application: ApplicationId) {
         let application = self.state.applications.get(&application);
         let runs = application.map(|application| application.runs.clone());

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use super::describe::unknown;
 use super::silence::refresh;
-use super::stored_data::move_command;
 use crate::limits::REMOVED_NODES_KEPT;
 use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::jobs::JobRecord;
@@ -102,6 +101,7 @@ impl LogCommand for RemoveNode {
             change.state.check_only_copies(id)?;
         }
         change.remove_from_pairs(id);
+        change.cancel_orders_on(id);
         change.lose_files(id);
         for instance in change.instances_on(id) {
             change.remove_instance(instance);
@@ -147,13 +147,11 @@ impl State {
             .count();
         if live > 0 {
             let data = self.only_copies(id);
-            let advice = data.first().map_or_else(
+            let command = data.first().and_then(|data| self.command_to_move(data));
+            let advice = command.map_or_else(
                 || format!("drain it first (`pm node drain {id}`), and wait until it is empty"),
-                |data| {
-                    format!(
-                        "move its data to another machine first, beginning with {}",
-                        move_command(data)
-                    )
+                |command| {
+                    format!("move its data to another machine first, beginning with {command}")
                 },
             );
             return busy(format!(

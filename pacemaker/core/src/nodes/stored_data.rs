@@ -4,18 +4,6 @@ use common::api::nodes::StoredData;
 use common::id::WorkspaceStub;
 use common::workspace::DEFAULT_WORKSPACE;
 
-/// The command that moves data to another node.
-pub(crate) fn move_command(data: &StoredData) -> String {
-    let StoredData {
-        workspace,
-        application,
-        service,
-        ..
-    } = data;
-    let workspace = workspace_flag(workspace);
-    format!("`pm service move {application} {service} --to NODE{workspace}`")
-}
-
 /// The flag that a command needs for an application outside the default workspace.
 pub(crate) fn workspace_flag(workspace: &WorkspaceStub) -> String {
     match workspace.as_str() {

@@ -4,12 +4,13 @@ use std::collections::VecDeque;
 
 use common::api::notifications::{ChannelKind, ChannelView};
 use common::id::ChannelId;
+use common::node::Role;
 use common::rights::UserRole;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{CHANNELS_MAX, CHANNELS_PER_AUTHOR_MAX};
 use crate::log_command::{AuditNote, Feature, LogCommand};
-use crate::records::notifications::{Channel, MailServer, Notifications, Subscription};
+use crate::records::notifications::{Channel, Heartbeat, MailServer, Notifications, Subscription};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::people::Scope;
 use crate::state::State;
@@ -117,7 +118,43 @@ impl LogCommand for SetMailServer {
     }
 }
 
+/// Sets the outside monitor, or removes it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetHeartbeat(pub Option<Heartbeat>);
+
+impl LogCommand for SetHeartbeat {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::fourth("the heartbeat"))
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        Some(AuditNote::cluster(match &self.0 {
+            Some(heartbeat) => format!("set the heartbeat to {}", heartbeat.receiver),
+            None => "ended the heartbeat".to_owned(),
+        }))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        change.state.notifications.heartbeat.clone_from(&self.0);
+        Ok(Outcome::Done)
+    }
+}
+
 impl State {
+    /// The monitor to call now. A cluster without a router or a heart serves no visitor, so it stays silent.
+    #[must_use]
+    pub fn due_heartbeat(&self) -> Option<&Heartbeat> {
+        let has = |role| {
+            self.nodes
+                .values()
+                .any(|node| node.has_role(role) && !node.silent.contains(&role))
+        };
+        self.notifications
+            .heartbeat
+            .as_ref()
+            .filter(|_| has(Role::Router) && has(Role::Heart))
+    }
+
     /// Everything about notifications.
     #[must_use]
     pub fn notifications(&self) -> &Notifications {

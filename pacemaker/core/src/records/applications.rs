@@ -20,6 +20,7 @@ use common::settings::Settings;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::backups::{BackupOrder, LastSet};
 use crate::records::backups::Backups;
 use crate::records::cluster::Counters;
 use crate::records::crons::CronRecord;
@@ -166,6 +167,15 @@ pub struct Application {
     /// The rules that commands have set at the routers.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rules: Box<ApplicationRules>,
+    /// True from when a restore or a move stops it until it runs again. Routers hold its requests.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_resuming: bool,
+    /// True if a lost database was replaced by one that lacks its account, or may lack migrations.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_release: bool,
+    /// Its last set of backups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_set: Option<LastSet>,
 }
 
 /// An automatic change of a type's quantity.
@@ -275,6 +285,19 @@ pub struct Version {
 }
 
 impl Application {
+    /// The orders of its services that are in progress.
+    pub(crate) fn orders(&self) -> impl Iterator<Item = &BackupOrder> {
+        self.backups
+            .values()
+            .filter_map(|backups| backups.wanted.as_ref())
+    }
+
+    /// The order that is copying its files to another node.
+    pub(crate) fn departure(&self) -> Option<&BackupOrder> {
+        self.orders()
+            .find(|order| order.moves.is_some_and(|moves| !moves.has_arrived))
+    }
+
     /// Creates an application without any version.
     pub(crate) fn new(counters: &Counters, workspace: WorkspaceId, name: ApplicationName) -> Self {
         Self {
@@ -301,6 +324,9 @@ impl Application {
             services: Vec::new(),
             data_node: None,
             is_held: false,
+            last_set: None,
+            is_resuming: false,
+            needs_release: false,
             has_files: false,
             lost: BTreeMap::new(),
             settings: Settings::default(),

@@ -5,6 +5,7 @@ use common::digest::Digest;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::backups::BackupLocation;
 use crate::records::backups::Backup;
 
 /// The archive of one service.
@@ -21,6 +22,9 @@ pub struct Archive {
     pub gap: Option<Timestamp>,
     /// The last recovery.
     pub recovery: Option<RecoveryView>,
+    /// The object that lists the chains, for a cluster that is restored from an older state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub index: Option<BackupLocation>,
 }
 
 /// A base backup and the log that follows it, without a gap.

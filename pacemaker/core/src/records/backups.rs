@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::api::backups::{BackupOccasion, TestRestore};
+use common::api::backups::{BackupOccasion, BackupSet, FileConsistency, TestRestore};
 use common::api::services::{BackupPlan, EndedOrder};
 use common::assignment::PackageReference;
 use common::id::{ApplicationName, PluginName, ServiceName, WorkspaceId};
@@ -78,9 +78,38 @@ pub struct Backup {
     /// Its name, if it is a restored copy next to the live data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<ServiceName>,
+    /// How it was made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reading: Option<Box<BackupReading>>,
+    /// The set that it belongs to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set: Option<BackupSet>,
+}
+
+/// When and how the data of a backup was read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupReading {
+    /// The backup has everything that was written before this time.
+    pub began: Timestamp,
+    /// Only for a directory.
+    pub consistency: Option<FileConsistency>,
 }
 
 impl Backup {
+    /// How its files were read, if it has files.
+    #[must_use]
+    pub fn consistency(&self) -> Option<&FileConsistency> {
+        self.reading.as_ref()?.consistency.as_ref()
+    }
+
+    /// The time of its data. A large backup is complete much later.
+    #[must_use]
+    pub fn data_time(&self) -> Timestamp {
+        self.reading
+            .as_ref()
+            .map_or(self.at, |reading| reading.began)
+    }
+
     /// A backup that has no number yet.
     #[must_use]
     pub fn new(at: Timestamp, content: PackageReference, place: BackupLocation) -> Self {
@@ -94,6 +123,8 @@ impl Backup {
             expires: None,
             occasion: None,
             copy: None,
+            reading: None,
+            set: None,
         }
     }
 
@@ -140,6 +171,8 @@ pub enum BackupLocation {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_part: bool,
     },
+    /// Nowhere yet: the service's archive is replayed up to its time. Only the source of a restore is here.
+    Archive,
 }
 
 /// A pending action on the data of a service.
@@ -168,9 +201,38 @@ pub struct BackupOrder {
     /// Who requested it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
+    /// The set that it makes or restores.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set: Option<BackupSet>,
+    /// How far a restore or a move is; none while it copies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stage: Option<OrderStage>,
+}
+
+/// The stages of a restore or a move after the bulk of its data was copied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OrderStage {
+    /// It waits for the rest of its set.
+    Loaded,
+    /// The new data is being put in place while the application runs.
+    Switching,
+    /// The same while it is stopped.
+    Holding,
 }
 
 impl BackupOrder {
+    /// True once the live data may be changing.
+    #[must_use]
+    pub fn is_switching(&self) -> bool {
+        self.stage.is_some_and(|stage| stage != OrderStage::Loaded)
+    }
+
+    /// The number under which restored files wait for the switch. The order's own number is for the replaced ones.
+    #[must_use]
+    pub const fn loaded_number(&self) -> u64 {
+        self.order | 1 << 52
+    }
+
     /// True for a backup that no user has requested.
     #[must_use]
     pub fn is_scheduled_backup(&self) -> bool {
@@ -209,6 +271,9 @@ pub struct Bucket {
     pub access_key: String,
     /// The secret access key.
     pub secret: Sealed,
+    /// True if it keeps deleted objects as old versions.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_versions: bool,
 }
 
 /// An object that belongs to no backup yet.
@@ -218,4 +283,13 @@ pub struct UnknownObject {
     pub place: BackupLocation,
     /// When it was written.
     pub at: Timestamp,
+}
+
+/// What an application remembers of its sets of backups.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastSet {
+    /// The highest number of a set.
+    pub number: u64,
+    /// The services of the set that was last made or restored.
+    pub services: Vec<ServiceName>,
 }

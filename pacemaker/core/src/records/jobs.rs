@@ -1,10 +1,11 @@
 //! The record of a job.
 
 use common::api::VersionState;
-use common::id::{Generation, InstanceTypeName, NodeId};
+use common::id::{Generation, InstanceTypeName, NodeId, ServiceName};
 use common::job::{Job, JobState, StepName};
 use serde::{Deserialize, Serialize};
 
+use super::services::ServiceReference;
 use crate::records::applications::{VersionGoal, VersionTarget};
 use crate::records::settings::Sealed;
 
@@ -61,4 +62,15 @@ pub struct Run {
     pub instance_type: InstanceTypeName,
     /// As in [`StartRun`](crate::command::StartRun).
     pub command: Option<Sealed>,
+}
+
+/// The work that a running job on data stands for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DataJob {
+    /// The service, as its users know it.
+    pub(crate) service: ServiceName,
+    /// The service that has the order. For the move of a database, that is its server's directory.
+    pub(crate) orders: ServiceReference,
+    /// The number of the order; none for a point-in-time recovery.
+    pub(crate) order: Option<u64>,
 }

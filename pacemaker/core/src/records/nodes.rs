@@ -67,6 +67,14 @@ impl NodeRecord {
         self.takes_work() && !self.node.description.builds.is_reserved
     }
 
+    /// True if one-off commands can run here. A node that is being drained may be the only one with their data.
+    pub(crate) fn takes_commands(&self) -> bool {
+        self.has_role(Role::Heart)
+            && !self.silent.contains(&Role::Heart)
+            && self.node.state != NodeState::Stopped
+            && !self.node.description.builds.is_reserved
+    }
+
     /// True if the node may get new builds.
     #[must_use]
     pub fn takes_builds(&self) -> bool {

@@ -24,6 +24,9 @@ pub struct Notifications {
     pub incidents: BTreeMap<String, Incident>,
     /// The server that sends email.
     pub mail_server: Option<MailServer>,
+    /// The monitor that is called while the cluster works.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub heartbeat: Option<Heartbeat>,
 }
 
 impl Notifications {
@@ -99,4 +102,13 @@ pub struct MailServer {
     pub from: String,
     /// The name and the password to log in with.
     pub login: Option<(String, Sealed)>,
+}
+
+/// An outside monitor.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Heartbeat {
+    /// Its URL.
+    pub address: Sealed,
+    /// Its host, which is not secret.
+    pub receiver: String,
 }

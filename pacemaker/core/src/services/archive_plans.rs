@@ -77,7 +77,7 @@ impl State {
             || backups.is_some_and(|one| one.plan.is_some() || !one.archive.is_blank());
         let is_running = matches!(self.standing(application, service), ServerState::Running { .. })
             && server.data_node.is_some_and(|node| !self.is_silent(node))
-            && !self.is_moving(owner, service)
+            && !owner.is_held && !server.is_held
             // The empty server that replaces a lost one must not displace the archive.
             && self.loss_of(owner, service).is_none();
         Some(if !is_running || !is_settled {

@@ -34,6 +34,7 @@ pub struct NoteArchive {
 
 /// A change of an archive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "its command boxes it")]
 pub enum ArchiveEvent {
     /// A base backup begins a new chain.
     Base {
@@ -59,11 +60,23 @@ pub enum ArchiveEvent {
     Ended,
     /// Why archiving fails; none if it works. Like every event, this also drops expired chains.
     Status(Option<String>),
+    /// The index is in this object from now on.
+    Indexed(BackupLocation),
+    /// The index has these chains, which go further than those in the state.
+    Found(Vec<Chain>),
 }
 
 impl LogCommand for NoteArchive {
     fn needs(&self) -> Option<Feature> {
-        Some(FEATURE)
+        let is_new = matches!(
+            *self.event,
+            ArchiveEvent::Indexed(_) | ArchiveEvent::Found(_)
+        );
+        Some(if is_new {
+            Feature::fourth("the index of an archive")
+        } else {
+            FEATURE
+        })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditNote> {
@@ -75,6 +88,18 @@ impl LogCommand for NoteArchive {
             ArchiveEvent::Base { chain, .. } => chain.files.first(),
             ArchiveEvent::Log { file, .. } => Some(file),
             ArchiveEvent::Gap | ArchiveEvent::Ended | ArchiveEvent::Status(_) => None,
+            ArchiveEvent::Indexed(place) => {
+                change.state.record_object(place);
+                None
+            }
+            ArchiveEvent::Found(chains) => {
+                let mut files = chains.iter().flat_map(|chain| &chain.files);
+                files
+                    .clone()
+                    .try_for_each(|file| change.state.check_stored(&file.content, &file.place))?;
+                files.try_for_each(|file| change.record_file(Some(file)))?;
+                None
+            }
         };
         change.record_file(file)?;
         if !change.state.has_archive(self.application, &self.service) {
@@ -103,6 +128,12 @@ impl Transition<'_> {
 }
 
 impl Archive {
+    /// True if these chains reach a later time than its own.
+    #[must_use]
+    pub fn is_behind(&self, chains: &[Chain]) -> bool {
+        self.chains.last().map(Chain::until) < chains.last().map(Chain::until)
+    }
+
     /// Ignores files that do not fit, because another task was faster.
     fn record(&mut self, event: &ArchiveEvent, now: Timestamp) {
         match event {
@@ -131,6 +162,11 @@ impl Archive {
             }
             ArchiveEvent::Gap => (self.head, self.gap) = (None, Some(now)),
             ArchiveEvent::Ended => self.head = None,
+            ArchiveEvent::Indexed(place) => self.index = Some(place.clone()),
+            ArchiveEvent::Found(chains) if self.is_behind(chains) => {
+                (self.chains, self.head) = (chains.clone(), None);
+            }
+            ArchiveEvent::Found(_) => {}
             ArchiveEvent::Status(failure) => {
                 self.failure = failure.as_ref().map(|why| head(why, MESSAGE_MAX_BYTES));
             }

@@ -1,6 +1,6 @@
 //! The backups that a service has: which are kept, and when the schedule requires the next.
 
-use common::api::backups::BackupOccasion;
+use common::api::backups::{BackupOccasion, FileConsistency};
 use common::api::services::{BackupPlan, BackupView, CopyView};
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
@@ -10,7 +10,7 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::backups::check_service;
-use crate::limits::{BACKUPS_KEPT, BACKUPS_MAX, BACKUPS_PER_OCCASION_MAX};
+use crate::limits::{BACKUPS_KEPT, BACKUPS_MAX, BACKUPS_PER_OCCASION_MAX, CLUSTER_SETS_KEPT};
 use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupLocation, Backups};
@@ -77,12 +77,16 @@ impl Transition<'_> {
 
 impl Backups {
     /// Drops the oldest backups. Scheduled backups never displace those that users requested, and the last backup
-    /// that passed a full test restore stays until another one has.
+    /// that passed a full test restore stays until another one has. So does the last one of one moment.
     pub(super) fn prune(&mut self, protocol: ProtocolVersion) {
         let planned = self.plan.map_or(BACKUPS_KEPT, |plan| plan.keep);
         let requested = planned.max(BACKUPS_KEPT);
-        let (mut has_planned, mut has_requested) = (0, 0);
+        let (mut has_planned, mut has_requested, mut has_for_cluster) = (0, 0, 0);
         let last_good = self.last_good();
+        let last_frozen = self
+            .made()
+            .rfind(|one| matches!(one.consistency(), Some(FileConsistency::Frozen(_))))
+            .map(|one| one.number);
         // After several deletions, the first backup has the real data, and later ones often that of an empty service.
         let mut finals = self
             .kept
@@ -103,11 +107,14 @@ impl Backups {
             let is_requested = backup.by.is_some() && protocol >= ProtocolVersion::THIRD;
             let (count, most) = match is_requested {
                 _ if backup.expires.is_some() => return true,
+                _ if backup.set.is_some_and(|set| set.is_for_cluster) => {
+                    (&mut has_for_cluster, CLUSTER_SETS_KEPT)
+                }
                 true => (&mut has_requested, requested),
                 false => (&mut has_planned, planned),
             };
             *count = u32::saturating_add(*count, 1);
-            *count <= most || last_good == Some(backup.number)
+            *count <= most || [last_good, last_frozen].contains(&Some(backup.number))
         });
         self.kept.reverse();
     }
@@ -118,7 +125,7 @@ impl Backups {
             return false;
         };
         let is_over = |at: Timestamp, hours: u32| now.since(at) >= BackupPlan::span(hours);
-        let last = self.made().next_back();
+        let last = self.last_regular();
         let ended = self.ended.as_ref().filter(|ended| ended.failure.is_some());
         last.is_none_or(|last| is_over(last.at, plan.hours))
             && ended.is_none_or(|ended| is_over(ended.at, 1))
@@ -127,6 +134,12 @@ impl Backups {
     /// Backups that were made as such, oldest first.
     pub(super) fn made(&self) -> impl DoubleEndedIterator<Item = &Backup> {
         self.kept.iter().filter(|backup| backup.expires.is_none())
+    }
+
+    /// The last backup that counts for a schedule. Those for the cluster do not, because fewer of them are kept.
+    pub(super) fn last_regular(&self) -> Option<&Backup> {
+        self.made()
+            .rfind(|backup| backup.set.is_none_or(|set| !set.is_for_cluster))
     }
 
     /// Backups, newest first, and then what is only kept for a week. A restore without a number takes the first.
@@ -145,6 +158,8 @@ impl Backups {
             by: backup.by.clone(),
             expires: backup.expires,
             occasion: backup.occasion,
+            set: backup.set,
+            consistency: backup.consistency().cloned(),
             copy: match (&backup.copy, &backup.place) {
                 (Some(name), BackupLocation::Beside { order, .. }) => Some(CopyView {
                     name: name.clone(),

@@ -1,16 +1,19 @@
 //! Records the outcome of an order (`backups`): a new backup, replaced data, or a failure.
 
 use common::api::backups::BackupOccasion;
-use common::api::services::{EndedOrder, OrderView};
+use common::api::services::{EndedOrder, OrderView, RestoredData};
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
 use common::protocol::ProtocolVersion;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::backups::DueBackup;
 use crate::limits::{MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
 use crate::log_command::{AuditNote, Feature, LogCommand};
-use crate::records::backups::{Backup, BackupLocation, Backups};
+use crate::records::backups::{
+    Backup, BackupLocation, BackupOrder, BackupReading, Backups, OrderStage,
+};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
 use crate::text::head;
@@ -30,13 +33,18 @@ pub struct NoteBackup {
     /// The size of the service's data at that time, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_size: Option<u64>,
+    /// How a new backup was made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reading: Option<BackupReading>,
 }
 
 impl LogCommand for NoteBackup {
     fn needs(&self) -> Option<Feature> {
         let is_beside = matches!(&self.outcome, Ok(Some((_, BackupLocation::Beside { .. }))));
         let is_new = is_beside || self.restored_size.is_some();
-        Some(if is_new {
+        Some(if self.reading.is_some() {
+            Feature::DATA_JOBS
+        } else if is_new {
             Feature::REPLACED_DATA
         } else {
             Feature::SECOND
@@ -54,6 +62,7 @@ impl LogCommand for NoteBackup {
         let Some(wanted) = wanted.filter(|one| one.order == self.order) else {
             return self.give_up(change);
         };
+        let wanted = wanted.clone();
         let (moves, occasion) = (wanted.moves, wanted.occasion);
         let restores = wanted.restore.is_some() && wanted.copy.is_none();
         if let Ok(Some((content, place))) = &self.outcome {
@@ -61,6 +70,12 @@ impl LogCommand for NoteBackup {
             change.state.record_object(place);
         }
         if let Some(moves) = moves {
+            if change.state.protocol >= ProtocolVersion::FOURTH
+                && self.outcome.is_ok()
+                && !change.state.is_node(moves.to)
+            {
+                return Err(stale("the target of the move was removed"));
+            }
             self.note_move(change, moves);
             return Ok(Outcome::Done);
         }
@@ -72,6 +87,9 @@ impl LogCommand for NoteBackup {
             return Ok(Outcome::Done);
         };
         backups.end_order(self, (now, protocol));
+        if protocol >= ProtocolVersion::FOURTH && restores {
+            self.end_restore(change, &wanted);
+        }
         if let (Some(BackupOccasion::Deletion), Err(why)) = (occasion, &self.outcome) {
             change.fail_deletion(self.application, &self.service, why);
         }
@@ -80,6 +98,48 @@ impl LogCommand for NoteBackup {
 }
 
 impl NoteBackup {
+    /// The note about an order, without details.
+    #[must_use]
+    pub fn of(
+        due: &DueBackup,
+        outcome: Result<Option<(PackageReference, BackupLocation)>, String>,
+    ) -> Self {
+        Self {
+            application: due.application,
+            service: due.service.clone(),
+            order: due.order.order,
+            outcome,
+            restored_size: None,
+            reading: None,
+        }
+    }
+
+    /// Lets the application run again. After a failure, gives up the loaded files and the rest of the set.
+    fn end_restore(&self, change: &mut Transition<'_>, order: &BackupOrder) {
+        let (id, service) = (self.application, &self.service);
+        if let Some(application) = change
+            .application(id)
+            .filter(|_| order.stage == Some(OrderStage::Holding))
+        {
+            application.is_held = application.has_holding_order();
+        }
+        let Err(reason) = &self.outcome else {
+            return;
+        };
+        if change.state.is_directory(id, service)
+            && let Some(backups) = change.backups(id, service)
+        {
+            backups.discarded.insert(order.loaded_number());
+        }
+        let others = change.state.rest_of_set((id, service), order);
+        for other in others.iter().filter(|other| !other.order.is_switching()) {
+            change.cancel_order(
+                other,
+                &format!("could not restore `{service}` of the same set: {reason}"),
+            );
+        }
+    }
+
     /// Another leader was faster, or the service was removed. What was written for this order is recorded, so that it
     /// is deleted like any other backup. An object that was to be adopted is older, and stays.
     fn give_up(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -109,6 +169,14 @@ impl Backups {
             at: now,
             failure,
             task: is_third.then(|| wanted.task()),
+            restored: wanted
+                .restore
+                .as_ref()
+                .filter(|_| protocol >= ProtocolVersion::FOURTH && note.outcome.is_ok())
+                .map(|source| RestoredData {
+                    backup: (source.place != BackupLocation::Archive).then_some(source.number),
+                    at: source.data_time(),
+                }),
         });
         let Ok(stored) = note.outcome.clone() else {
             return;
@@ -129,6 +197,8 @@ impl Backups {
             expires: (is_temporary && is_third).then(|| now.after(REPLACED_DATA_KEPT)),
             occasion: wanted.occasion,
             copy: wanted.copy,
+            reading: note.reading.clone().map(Box::new),
+            set: wanted.set.filter(|_| !has_replaced),
             ..Backup::new(adopted.unwrap_or(now), content, place)
         };
         if has_replaced && backup.is_stored() {

@@ -13,6 +13,7 @@ use common::api::backups::BackupOccasion;
 use common::api::services::OrderView;
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, PluginName, ServiceName};
+use common::job::JobKind;
 use common::protocol::ProtocolVersion;
 use serde::{Deserialize, Serialize};
 
@@ -104,6 +105,7 @@ impl LogCommand for OrderBackup {
             BackupTask::Restore(number) => {
                 order.restore = Some(match of {
                     Some(of) => state.backup_of_other(known, service, of, number)?,
+                    None if number.is_none() => state.default_source(known, service)?,
                     None => state.backup(*application, service, number)?,
                 });
             }
@@ -117,6 +119,7 @@ impl LogCommand for OrderBackup {
             return Ok(Outcome::Done);
         }
         if order.restore.is_some() {
+            state.check_restorable(known, service)?;
             change.place_lost_data(*application, service)?;
         }
         change.give_order(*application, service, order);
@@ -138,13 +141,16 @@ impl Application {
         let repeated = BackupOrder {
             order: wanted.order,
             by: wanted.by.clone(),
+            stage: wanted.stage,
             ..order.clone()
         };
         if repeated == *wanted {
             return Ok(false);
         }
         let doing = wanted.in_words();
-        let why = format!("`{service}` is busy: {doing}. Try again when it has finished");
+        let why = format!(
+            "`{service}` is busy: {doing}. Try again when it has finished, or abort its job, which `pm job list` shows"
+        );
         Err(reject(RejectionCode::Busy, why))
     }
 }
@@ -161,6 +167,11 @@ impl Transition<'_> {
         // Replaced data is kept under this number. A cluster that was recovered from an older copy must not reuse one.
         let is_third = self.state.protocol >= ProtocolVersion::THIRD;
         let least = if is_third { self.now().0 } else { 0 };
+        let kind = match order.task() {
+            OrderView::BackUp => JobKind::Backup,
+            OrderView::Restore => JobKind::Restore,
+            OrderView::Move => JobKind::Move,
+        };
         if let Some(backups) = self.backups(id, service) {
             backups.orders = backups.orders.saturating_add(1).max(least);
             backups.wanted = Some(BackupOrder {
@@ -168,6 +179,8 @@ impl Transition<'_> {
                 by,
                 ..order
             });
+            let number = backups.orders;
+            self.begin_data_job(kind, (id, service), Some(number));
         }
     }
 }
@@ -209,7 +222,10 @@ impl State {
     }
 
     /// Refuses bytes that are no longer where they were written.
-    pub(super) fn check_stored(
+    ///
+    /// # Errors
+    /// Says what is gone.
+    pub fn check_stored(
         &self,
         content: &PackageReference,
         place: &BackupLocation,
@@ -224,8 +240,24 @@ impl State {
             }
             BackupLocation::Pacemakers
             | BackupLocation::Bucket { .. }
+            | BackupLocation::Archive
             | BackupLocation::Beside { .. } => Ok(()),
         }
+    }
+
+    /// Refuses a restore that has no machine to run on.
+    pub(super) fn check_restorable(
+        &self,
+        application: &Application,
+        service: &ServiceName,
+    ) -> Result<(), Rejection> {
+        let silent = self
+            .silent_machine(application, service)
+            .filter(|_| self.protocol >= ProtocolVersion::FOURTH);
+        if let Some(reason) = silent {
+            return Err(reject(RejectionCode::NotOffered, reason));
+        }
+        self.check_new_node(application, service)
     }
 
     /// Refuses a service whose files are being moved.

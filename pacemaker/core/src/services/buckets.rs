@@ -48,11 +48,19 @@ impl Buckets {
 
 impl LogCommand for KeepBackups {
     fn needs(&self) -> Option<Feature> {
-        Some(if self.same.is_empty() {
-            Feature::SECOND
-        } else {
-            Feature::third("changing the address of a bucket")
-        })
+        Some(
+            if self
+                .bucket
+                .as_ref()
+                .is_some_and(|bucket| bucket.keeps_versions)
+            {
+                Feature::fourth("noting that a bucket keeps versions")
+            } else if self.same.is_empty() {
+                Feature::SECOND
+            } else {
+                Feature::third("changing the address of a bucket")
+            },
+        )
     }
 
     fn audit(&self, _state: &State) -> Option<AuditNote> {
@@ -70,6 +78,7 @@ impl LogCommand for KeepBackups {
                 region,
                 access_key,
                 secret: _,
+                keeps_versions: _,
             } = bucket;
             check_text("a bucket's URL", url)?;
             check_text("the ID of a key", access_key)?;
@@ -145,8 +154,11 @@ impl State {
     pub fn needed_objects(&self) -> BTreeSet<(u32, &str)> {
         let own = self.cluster_backups.kept.iter();
         let mut needed: BTreeSet<_> = own.map(|one| (one.bucket, one.object.as_str())).collect();
-        for backup in self.backups() {
-            if let BackupLocation::Bucket { number, key } = &backup.place {
+        let indexes = self
+            .all_backups()
+            .filter_map(|(.., backups)| backups.archive.index.as_ref());
+        for place in self.backups().map(|backup| &backup.place).chain(indexes) {
+            if let BackupLocation::Bucket { number, key } = place {
                 needed.insert((*number, key.as_str()));
             }
         }

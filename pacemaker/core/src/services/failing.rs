@@ -1,15 +1,20 @@
 //! Failed, overdue and unproven backups.
 
+use common::api::backups::FileConsistency;
 use common::api::services::{BackupPlan, FailingBackup};
 use common::id::ApplicationId;
+use common::image::VOLUMES;
 use common::protocol::ProtocolVersion;
-use common::time::Timestamp;
+use common::time::{Span, Timestamp};
 use common::workspace::DEFAULT_WORKSPACE;
 
 use crate::nodes::workspace_flag;
 use crate::records::applications::Application;
 use crate::records::backups::Backups;
 use crate::state::State;
+
+/// The time in which a new service gets a proven backup by itself. The test of a large one waits up to a day.
+const PROVEN_WITHIN: Span = Span::seconds(2 * 24 * 3_600);
 
 impl State {
     /// The services of an application whose last backup failed or is overdue.
@@ -45,7 +50,9 @@ impl State {
             let failing = self.failing_backups(application.id, now).into_iter();
             let failing = failing.map(move |one| one.in_words(&typed, now));
             let problems = failing.chain(application.problems_of_archives(now));
-            let problems = problems.chain(self.unproven_backups(application, now));
+            let problems = problems
+                .chain(self.unproven_backups(application, now))
+                .chain(application.torn_volumes());
             problems.map(|problem| format!("{}: {problem}", application.name))
         });
         all.chain(self.problem_of_cluster_backups()).collect()
@@ -62,7 +69,7 @@ impl State {
             let is_known = backups.is_some_and(|backups| {
                 backups.proven.is_some() || backups.trouble(Some(plan), now).is_some()
             });
-            (!is_known).then(|| {
+            (!is_known && application.age_of(name, now) >= PROVEN_WITHIN).then(|| {
                 let workspace = self.workspaces.get(&application.workspace);
                 let flag = workspace.map(|one| workspace_flag(&one.stub)).unwrap_or_default();
                 format!(
@@ -72,6 +79,25 @@ impl State {
             })
         });
         unproven.collect()
+    }
+}
+
+impl Application {
+    /// Volumes often contain a database server, whose files only work if they are of one moment. No test notices that.
+    fn torn_volumes(&self) -> Option<String> {
+        let (service, backups) = self
+            .backups
+            .iter()
+            .find(|(service, _)| service.as_str() == VOLUMES)?;
+        let last = backups.made().next_back()?;
+        let live = last
+            .consistency()
+            .filter(|one| matches!(one, FileConsistency::Live(_)))?;
+        Some(format!(
+            "Backup {} of `{service}` may be unusable. {}",
+            last.number,
+            live.describe()
+        ))
     }
 }
 

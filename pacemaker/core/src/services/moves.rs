@@ -1,7 +1,7 @@
 //! Moving files to another node: those of an application, or of its managed server.
 //!
 //! ```text
-//! MoveFiles: nothing of it runs ─► packed on the old node ─► it belongs to the new one ─► unpacked there ─► it runs
+//! MoveFiles ─► copied while it runs ─► it stops ─► the last changes are copied ─► it belongs to the new node ─► it runs
 //! ```
 //! A move uses an order for backups (`backups`). The files also stay on the old node: if a step fails, or the
 //! application does not start on the new node, it runs on the old one again.
@@ -9,6 +9,7 @@
 use common::api::services::{EndedOrder, OrderView};
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::instance::InstanceState;
+use common::job::JobKind;
 use common::manifest::service::servers;
 use common::node::Role;
 use common::protocol::ProtocolVersion;
@@ -113,25 +114,26 @@ impl LogCommand for MoveFiles {
             );
             return Err(reject(RejectionCode::NotOffered, why));
         }
-        if owner.wanted_standby().is_some() {
-            return change.begin_switchover(owner.id, self.node);
-        }
-        let (owner, service, by) = (owner.id, service.clone(), change.by.clone());
-        if let Some(owner) = change.application(owner) {
-            owner.is_held = true;
-            let backups = owner.backups.entry(service).or_default();
-            backups.orders = backups.orders.saturating_add(1);
-            backups.wanted = Some(BackupOrder {
-                order: backups.orders,
-                moves: Some(Move {
+        state.check_can_follow(application, owner)?;
+        let (has_standby, owner, service) =
+            (owner.wanted_standby().is_some(), owner.id, service.clone());
+        if has_standby {
+            change.begin_switchover(owner, self.node)?;
+        } else {
+            change.order_move(
+                (owner, &service),
+                Move {
                     from,
                     to: self.node,
                     has_arrived: false,
-                }),
-                by,
-                ..BackupOrder::default()
-            });
+                },
+            );
         }
+        let order = change
+            .state
+            .backups_of(owner, &service)
+            .map(|backups| backups.orders);
+        change.begin_data_job(JobKind::Move, (owner, &service), order);
         Ok(Outcome::Done)
     }
 }
@@ -174,7 +176,31 @@ impl State {
     /// True while the files of a service, or of its server, are moving to another node or being upgraded.
     pub(super) fn is_moving(&self, application: &Application, service: &ServiceName) -> bool {
         let server = self.server_of(application.id, service);
-        application.is_held || server.is_some_and(|server| server.is_held)
+        let is_moving = |one: &Application| {
+            one.departure().is_some() || one.is_held && !one.has_holding_order()
+        };
+        is_moving(application) || server.is_some_and(is_moving)
+    }
+
+    /// Refuses to move a server whose application could not get a release with the new address.
+    fn check_can_follow(
+        &self,
+        application: &Application,
+        server: &Application,
+    ) -> Result<(), Rejection> {
+        let is_stuck = self.protocol >= ProtocolVersion::FOURTH
+            && server.id != application.id
+            && application
+                .data_node
+                .is_some_and(|node| self.is_draining(node))
+            && application.current_version().is_some_and(|version| {
+                version.directories().next().is_some()
+                    && self.redirected(application, version).is_none()
+            });
+        self.move_command(application).filter(|_| is_stuck).map_or(Ok(()), |command| {
+let reason = format!("`{}` cannot get the new address while its files are on a node that is being drained: run {command} first", application.name);
+Err(reject(RejectionCode::Busy, reason))
+})
     }
 
     /// True for a node whose heart does not respond, or that was removed.
@@ -202,10 +228,7 @@ impl State {
         let Some(failing) = instances.iter().find(|one| is_worn(one)) else {
             return MoveProgress::Starting;
         };
-        if instances
-            .iter()
-            .any(|one| one.seen.state == InstanceState::Running)
-        {
+        if self.has_running_instance(application.id) {
             return MoveProgress::Running;
         }
         let failure = failing.seen.failure.as_ref();
@@ -257,7 +280,24 @@ impl State {
             .into_iter()
             .flat_map(|one| one.versions.values());
         let mut instances = versions.flat_map(|version| self.instances_of(version));
-        instances.all(|instance| has_no_process(instance.seen.state))
+        // An instance on a dead machine must not keep a restore on shared storage waiting.
+        let is_elsewhere = |instance: &Instance| {
+            instance.seen.state == InstanceState::Lost
+                && application.is_some_and(|one| one.data_node != Some(instance.node))
+        };
+        instances.all(|instance| has_no_process(instance.seen.state) || is_elsewhere(instance))
+    }
+
+    /// True if a part of an application runs, and may have changed its files.
+    pub(super) fn has_running_instance(&self, application: ApplicationId) -> bool {
+        let current = self
+            .applications
+            .get(&application)
+            .and_then(Application::current_version);
+        current.is_some_and(|version| {
+            self.instances_of(version)
+                .any(|one| one.assigned && one.seen.state == InstanceState::Running)
+        })
     }
 }
 
@@ -268,6 +308,9 @@ impl NoteBackup {
         let id = self.application;
         let must_run = change.state.protocol >= ProtocolVersion::THIRD && !moves.has_arrived;
         if must_run && matches!(self.outcome, Ok(None)) {
+            if change.state.protocol >= ProtocolVersion::FOURTH {
+                change.bring_files(id, moves.to, |wanted| wanted.stage = None);
+            }
             if let Some(application) = change.application(id) {
                 application.is_held = false;
                 let backups = application.backups.get_mut(&self.service);
@@ -302,9 +345,13 @@ impl NoteBackup {
         let is_packed = matches!(self.outcome, Ok(Some(_)));
         let tells_task = change.state.protocol >= ProtocolVersion::THIRD;
         if let Some(application) = change.application(id).filter(|_| !is_packed) {
-            application.is_held = false;
+            application
+                .backups
+                .entry(self.service.clone())
+                .or_default()
+                .wanted = None;
+            application.is_held = application.has_holding_order();
             let backups = application.backups.entry(self.service.clone()).or_default();
-            backups.wanted = None;
             let failure = self.outcome.as_ref().err();
             backups.ended = Some(EndedOrder {
                 order: self.order,
@@ -314,12 +361,31 @@ impl NoteBackup {
                     why + back.as_deref().unwrap_or_default()
                 }),
                 task: tells_task.then_some(OrderView::Move),
+                restored: None,
             });
         }
     }
 }
 
 impl Transition<'_> {
+    fn order_move(&mut self, (id, service): (ApplicationId, &ServiceName), moves: Move) {
+        let (by, has_one_pass) = (
+            self.by.clone(),
+            self.state.protocol < ProtocolVersion::FOURTH,
+        );
+        if let Some(owner) = self.application(id) {
+            owner.is_held = has_one_pass;
+            let backups = owner.backups.entry(service.clone()).or_default();
+            backups.orders = backups.orders.saturating_add(1);
+            backups.wanted = Some(BackupOrder {
+                order: backups.orders,
+                moves: Some(moves),
+                by,
+                ..BackupOrder::default()
+            });
+        }
+    }
+
     /// Binds an application to a node, and records that in its order.
     fn bring_files(&mut self, id: ApplicationId, to: NodeId, note: impl Fn(&mut BackupOrder)) {
         let key = self.state.nodes.get(&to);

@@ -19,6 +19,8 @@ const NIGHTLY: BackupPlan = BackupPlan {
     hours: 24,
     keep: BACKUPS_KEPT,
 };
+/// The age at which a service gets its first backup: its migrations and imports are usually over.
+const FIRST_BACKUP_AFTER: Span = Span::seconds(10 * 60);
 const HOUR: Span = Span::seconds(3_600);
 const DAY: Span = Span::seconds(24 * 3_600);
 /// Backups are spread over four hours from 01:00, so that they do not all load the machines at once.
@@ -45,6 +47,26 @@ impl NightlyUsage {
     }
 }
 
+impl Application {
+    /// The time since the oldest known version or backup with this service.
+    pub(super) fn age_of(&self, service: &ServiceName, now: Timestamp) -> Span {
+        let versions = self
+            .versions
+            .values()
+            .filter(|version| version.spec.services.iter().any(|one| one.name == *service));
+        let backups = self
+            .backups
+            .get(service)
+            .into_iter()
+            .flat_map(Backups::made);
+        let first = versions
+            .map(|version| version.created)
+            .chain(backups.map(|backup| backup.at))
+            .min();
+        now.since(first.unwrap_or(now))
+    }
+}
+
 impl Backups {
     /// The schedule in force for a kind of service that has nightly backups.
     #[must_use]
@@ -64,7 +86,7 @@ impl Backups {
         let failed = self.ended.as_ref().filter(|ended| ended.at >= slot);
         let failed = failed.and_then(|ended| Some((ended.at, ended.failure.as_ref()?)));
         self.wanted.is_none()
-            && self.made().next_back().is_none_or(|last| last.at < slot)
+            && self.last_regular().is_none_or(|last| last.at < slot)
             && failed.is_none_or(|(at, why)| now.since(at) >= HOUR && !why.ends_with(NO_ROOM))
     }
 }
@@ -99,13 +121,8 @@ impl State {
         let is_due = |application: &Application, service: &ServiceName| {
             let slot = last_slot(application.id, service, now, utc_offset);
             let backups = application.backups.get(service);
-            let mut versions = application.versions.values();
-            // A service that was created an hour ago has nothing to lose yet.
-            let is_old = versions.any(|version| {
-                let mut services = version.spec.services.iter();
-                version.created.after(HOUR) <= slot && services.any(|one| one.name == *service)
-            });
-            (is_old || backups.is_some_and(|backups| backups.made().next().is_some()))
+            let is_old = application.age_of(service, now) >= FIRST_BACKUP_AFTER;
+            is_old
                 && backups.is_none_or(|one| one.plan.is_none() && one.is_due_since(slot, now))
                 && application.job.is_none()
                 && self.schedule_of(application, service).is_some()

@@ -91,7 +91,9 @@ impl State {
     #[must_use]
     pub fn expired_old_data(&self, now: Timestamp) -> Vec<NoteOldDataDeleted> {
         let servers = self.applications.values();
-        let idle = servers.filter(|server| server.upgrade.is_none() && !server.is_held);
+        let idle = servers.filter(|server| {
+            server.upgrade.is_none() && !server.is_held && server.departure().is_none()
+        });
         let expired = idle.flat_map(|server| {
             let all = server.old_data.iter();
             let expired = all.filter(|old| old.kept.is_none_or(|kept| kept.expires <= now));

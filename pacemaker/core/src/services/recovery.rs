@@ -8,6 +8,7 @@
 use common::api::backups::BackupOccasion;
 use common::api::recovery::{ArchiveView, RecoveryView, RecoveryWindow};
 use common::id::{ApplicationId, NodeId, ServiceName};
+use common::job::JobKind;
 use common::manifest::service::{POSTGRES, server};
 use common::protocol::ProtocolVersion;
 use common::time::Timestamp;
@@ -97,6 +98,7 @@ impl LogCommand for OrderRecovery {
                 failure: None,
             });
         }
+        change.begin_data_job(JobKind::Restore, (self.application, service), None);
         Ok(Outcome::Done)
     }
 }
@@ -197,6 +199,14 @@ impl State {
         };
         let unavailable = format!("point-in-time recovery is not available: {why}");
         Ok(ArchiveView {
+            latest: windows.last().map(|last| {
+                if last.is_open && archive.failure.is_none() {
+                    now
+                } else {
+                    last.until
+                }
+            }),
+            job: self.job_of_order(application, service, None),
             unavailable: windows.is_empty().then_some(unavailable),
             windows,
             bytes: archive.files().map(|file| file.content.size).sum(),
@@ -231,7 +241,7 @@ impl State {
                 kind.is_some_and(|kind| kind.runtime == name.as_str())
                     && (versions.iter()).any(|one| one.split('.').next() == Some(&major))
             });
-            has_programs && node.takes_instances() && !self.is_silent(node.node.id)
+            has_programs && node.takes_commands()
         });
         let mut able: Vec<NodeId> = able.map(|node| node.node.id).collect();
         let own = self.server_of(order.application, &order.service);

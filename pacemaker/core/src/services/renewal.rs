@@ -58,7 +58,7 @@ impl LogCommand for RenewServices {
         if let Some(credentials) = change
             .state
             .redirected(application, version)
-            .filter(|_| self.rotate.is_none())
+            .filter(|_| self.rotate.is_none() && !application.needs_release)
         {
             let number = version.number;
             if let Some(version) = change.version(self.application, number) {
@@ -76,6 +76,9 @@ impl LogCommand for RenewServices {
         let outcome = change.tell_anew(self.application, version.clone(), words)?;
         // A version that is kept for a rollback has the old password, or the old addresses of its services.
         change.cool(self.application);
+        if let Some(application) = change.application(self.application) {
+            application.needs_release = false;
+        }
         if let Some(service) = &self.rotate
             && let Some(application) = change.application(self.application)
         {
@@ -153,7 +156,7 @@ impl State {
 
     /// The credentials of a version with the present addresses of its managed servers, if its processes need no release
     /// for that, because they reach their databases by name. Backups and exports still need the addresses.
-    fn redirected(
+    pub(super) fn redirected(
         &self,
         application: &Application,
         version: &Version,
@@ -173,9 +176,19 @@ impl State {
             .credentials
             .clone()
             .filter(|_| uses_names && application.borrowed.is_empty())?;
-        for (name, credentials) in &mut all {
+        self.add_present_addresses(application.id, &mut all)?;
+        Some(all)
+    }
+
+    /// Points credentials to where their managed servers run now. None if they are malformed.
+    pub(crate) fn add_present_addresses(
+        &self,
+        id: ApplicationId,
+        all: &mut ServiceCredentials,
+    ) -> Option<()> {
+        for (name, credentials) in all {
             if let Ok(name) = ServiceName::parse(name)
-                && let ServerState::Running { address, port } = self.standing(application.id, &name)
+                && let ServerState::Running { address, port } = self.standing(id, &name)
             {
                 let mut known = credentials.reveal().as_object()?.clone();
                 known.insert(
@@ -185,7 +198,7 @@ impl State {
                 *credentials = Hidden::new(Value::Object(known));
             }
         }
-        Some(all)
+        Some(())
     }
 
     /// True if a database has got a standby since this version received its credentials.
@@ -220,14 +233,18 @@ impl State {
     /// True for an application whose current version has an outdated address or password.
     #[must_use]
     pub fn is_misled(&self, id: ApplicationId) -> bool {
-        let version = self
+        // A release would only wait for the restore, and keep the application busy.
+        let application = self
             .applications
             .get(&id)
-            .and_then(Application::current_version);
+            .filter(|one| !self.lacks_data(one));
+        let version = application.and_then(Application::current_version);
         let Some(credentials) = version.and_then(|version| version.credentials.as_ref()) else {
             return false;
         };
-        if version.is_some_and(|version| self.lacks_failover(id, version)) {
+        if application.is_some_and(|one| one.needs_release)
+            || version.is_some_and(|version| self.lacks_failover(id, version))
+        {
             return true;
         }
         let services = version

@@ -304,6 +304,17 @@ impl Transition<'_> {
         Ok(Outcome::Done)
     }
 
+    /// Gives up the move of a primary.
+    pub(super) fn cancel_switchover(&mut self, id: ApplicationId, reason: &str) {
+        if let Some(record) = self
+            .application(id)
+            .and_then(|server| server.replication.as_mut())
+        {
+            record.destination = None;
+        }
+        self.end_switchover(id, Some(reason));
+    }
+
     fn end_switchover(&mut self, id: ApplicationId, failure: Option<&str>) {
         let at = self.now();
         if let Some(orders) = self
@@ -316,6 +327,7 @@ impl Transition<'_> {
                 at,
                 failure,
                 task: Some(OrderView::Move),
+                restored: None,
             });
         }
     }

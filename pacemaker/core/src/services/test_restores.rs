@@ -164,6 +164,7 @@ impl State {
             let backups = application.backups.get(service);
             backups.is_some_and(|backups| backups.wanted.is_none())
                 && !self.is_being_deleted(application)
+                && self.silent_machine(application, service).is_none()
                 && !self.is_moving(application, service)
                 && self
                     .server_of(id, service)

@@ -245,6 +245,7 @@ impl Transition<'_> {
                 failure: failure.map(|why| head(&why, MESSAGE_MAX_BYTES)),
                 // Older clients know no value for upgrades.
                 task: None,
+                restored: None,
             });
         }
     }

@@ -137,6 +137,7 @@ impl State {
             let owner = self.applications.get(&job.application);
             let is_owned = owner.is_some_and(|owner| {
                 owner.job == Some(job.id)
+                    || self.data_jobs.contains_key(&job.id)
                     || (job.kind == JobKind::Run && owner.runs.contains(&job.id))
             });
             if !job.state.is_final() && !is_owned {

@@ -15,7 +15,9 @@ impl Transition<'_> {
         let applications: Vec<ApplicationId> = self.applications.iter().copied().collect();
         for application in applications {
             self.settle(application);
+            self.end_resuming(application);
         }
+        self.settle_data_jobs();
         self.mark_used_packages();
         self.finish_applications();
         self.finish_nodes();

@@ -5,6 +5,7 @@ mod backups;
 mod buckets;
 mod builds;
 mod certificates;
+mod data_jobs;
 mod deletion;
 mod deployments;
 mod domains;

@@ -5,6 +5,7 @@
 //! than by segment, so a minute with one write costs a few hundred bytes.
 
 mod base;
+mod timelines;
 
 use std::io;
 use std::ops::Range;
@@ -14,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::digest::Digest;
 use common::time::Timestamp;
-use common::wal_archive::FilePart;
+use common::wal_archive::{FilePart, SLOT};
 use futures_util::{StreamExt as _, stream};
 use pacemaker_core::records::archives::LogHead;
 use tokio_postgres::types::ToSql;
@@ -24,8 +25,6 @@ use super::{ServiceRequest, connect, said};
 use crate::services::Content;
 use crate::services::account::Account;
 
-/// The replication slot.
-const SLOT: &str = "paasmaker_archive";
 /// Bytes that one query reads. They are compressed in one step, which must not delay other tasks.
 const PART_BYTES: u64 = 256 << 10;
 /// Queries that are sent without waiting for an answer: even an empty server has a thousand files.
@@ -50,6 +49,8 @@ pub(crate) struct WalReader {
     pub(crate) lineage: String,
     /// The timeline, as the names of segments begin with it.
     timeline: String,
+    /// The timeline's history file, which says where each earlier one ended.
+    history: Arc<str>,
     segment_bytes: u64,
 }
 
@@ -71,8 +72,12 @@ impl WalReader {
             left(pg_walfile_name(pg_current_wal_flush_lsn()), 8), pg_size_bytes(current_setting('wal_segment_size')) \
             FROM pg_control_system()";
         let facts = one(query(&client, facts, &[]).await?)?;
+        let history =
+            "SELECT coalesce(pg_read_file('pg_wal/' || $1 || '.history', 0, 900000, true), '')";
+        let history = one(query(&client, history, &[&facts.get::<_, &str>(2)]).await?)?;
         Ok(Self {
             client: Arc::new(client),
+            history: history.get::<_, &str>(0).into(),
             database: Account::of(order)?.name,
             major: facts.get::<_, u32>(0) / 10_000,
             lineage: format!("{}/{}", facts.get::<_, &str>(1), facts.get::<_, &str>(2)),
@@ -176,7 +181,10 @@ impl WalReader {
         let (high, low) = (range.start >> 32, range.start & 0xFFFF_FFFF);
         let segment = low / self.segment_bytes;
         FilePart {
-            path: format!("pg_wal/{}{high:08X}{segment:08X}", self.timeline),
+            path: format!(
+                "pg_wal/{}{high:08X}{segment:08X}",
+                self.timeline_at(range.start)
+            ),
             size: self.segment_bytes,
             offset: low % self.segment_bytes,
             length: range.end - range.start,

@@ -120,6 +120,8 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("delete", services::DELETE_BACKUP.path, User(Developer)),
     ("post", backups::TEMPORARY.path, User(Developer)),
     ("post", backups::UPLOAD.path, User(Developer)),
+    ("post", backups::BACK_UP_SET.path, User(Developer)),
+    ("post", backups::RESTORE_SET.path, User(Developer)),
     (
         "post",
         services::REMOVE_WITHOUT_BACKUP.path,
@@ -181,6 +183,8 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("delete", notifications::REMOVE.path, Anywhere(Viewer)),
     ("post", notifications::TEST.path, Anywhere(Viewer)),
     ("put", notifications::SET_MAIL_SERVER.path, User(Admin)),
+    ("get", notifications::HEARTBEAT.path, User(Admin)),
+    ("put", notifications::SET_HEARTBEAT.path, User(Admin)),
     ("delete", cluster::REMOVE_MEMBER.path, User(Admin)),
     ("post", cluster::CREATE_JOIN_TOKEN.path, User(Admin)),
     ("get", workspaces::LIST.path, Anywhere(Viewer)),

@@ -121,6 +121,9 @@ fn card(
             @if let Some(why) = &service.missing {
                 p .trouble { "The data is missing: " (sentence(why)) }
                 @if may_change {
+                    @if let Some(source) = service.sources().next() {
+                        form method="post" action=(path("restore")) { button { "Restore " (source.name()) } }
+                    }
                     form method="post" action=(path("restore")) {
                         (ask(&format!("Start with an empty {}?", service.name)))
                         input type="hidden" name="empty" value="true";
@@ -185,7 +188,7 @@ fn more(service: &ServiceView, path: &impl Fn(&str) -> String, nodes: &[NodeEntr
             summary { @if is_on_a_node(service) && nodes.len() > 1 { "Move or remove" } @else { "Remove" } }
             @if is_on_a_node(service) && nodes.len() > 1 {
                 form .inline method="post" action=(path("move")) {
-                    (ask(&format!("Move {}? It is unavailable while its data is copied.", service.name)))
+                    (ask(&format!("Move {}? It is unavailable for some seconds at the end.", service.name)))
                     label { "Move to" select name="node" {
                         @for entry in nodes { option value=(entry.node.id) { (entry.node.description.name) } }
                     } }
@@ -222,6 +225,7 @@ fn order(service: &ServiceView) -> Markup {
         OrderView::Move => "Moving the data…",
     });
     html! {
+        @if let Some(job) = service.job { p { a href={ "/jobs/" (job) } { "Follow or abort job " (job) } } }
         @match (words, &service.ended) {
             (Some(words), _) => p { (state(Tone::Busy, words)) },
             (None, Some(EndedOrder { failure: Some(failure), .. })) => p .trouble { (sentence(failure)) },

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 
 use super::ApplicationPage;
 use crate::api_calls::{PageResult, Visitor};
-use crate::labels::{Tone, bytes, state};
+use crate::labels::{Tone, bytes, state, time};
 use crate::page::{FormResponse, ask, go, sentence};
 
 fn is_postgres(service: &ServiceView) -> bool {
@@ -52,7 +52,10 @@ pub(super) fn section(
             }
             @if let Some(why) = &standby.trouble { p .trouble { (sentence(why)) } }
         }
-        @if let Some(cost) = service.cost_of_loss(&shown.view.name) { p .hint { (sentence(&cost)) } }
+        @for copy in service.best_copies() {
+            p .hint { "Copy: " (copy.name()) @if let Some(at) = copy.at { " of " (time(at)) } ", " (copy.describe()) }
+        }
+        @if let Some(risk) = &service.risk { p .hint { (sentence(risk)) } }
         @if may_change {
             form method="post" action=(path) {
                 input type="hidden" name="wanted" value=(service.standby.is_none());

@@ -91,15 +91,16 @@ impl State {
     fn only_copies_in_words(&self, node: NodeId) -> Vec<String> {
         let data = self.only_copies(node).into_iter();
         data.map(|one| {
-            let backup = one.backup.as_ref().map_or_else(
-                || "It has no backup".to_owned(),
-                |backup| format!("Its last backup is from {}", backup.at),
-            );
+            let risk = self
+                .owner_of_data(&one)
+                .and_then(|owner| self.risk_of(owner, &one.service));
             format!(
-                "The data of {} is only on this node. {backup}.",
-                data_in_words(&one)
+                "The data of {} is only on this node. {}",
+                data_in_words(&one),
+                risk.unwrap_or_default()
             )
         })
+        .chain(self.backups_only_on(node))
         .collect()
     }
 

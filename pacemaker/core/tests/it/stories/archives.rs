@@ -185,3 +185,36 @@ fn a_failing_archive_is_an_alert_until_it_works_again() {
     assert!(message.title.contains("point-in-time") && message.text.starts_with("full"));
     assert_eq!(world.state.alerts(world.now), []);
 }
+
+#[test]
+fn lost_data_comes_from_an_archive_that_is_newer_than_the_backup() {
+    let (mut world, spec) = shop(9, POSTGRES);
+    lose(&mut world, &spec);
+    base(&mut world);
+    let mut chains = archive(&world).chains.clone();
+    let source_with = |world: &mut World, chains: &[Chain]| {
+        note(world, ArchiveEvent::Found(chains.to_vec()));
+        order(world, BackupTask::Restore(None));
+        let source = world
+            .state
+            .wanted_backups()
+            .remove(0)
+            .order
+            .restore
+            .unwrap();
+        super::lost_data::note(world, Err("only a look".to_owned()));
+        (source.place, source.at)
+    };
+    assert_eq!(
+        source_with(&mut world, &[]),
+        (BackupLocation::Archive, chains[0].until())
+    );
+
+    chains[0].files[0].at = world.now.after(MINUTE);
+
+    assert_eq!(
+        source_with(&mut world, &chains).1,
+        chains[0].until(),
+        "the index knows more"
+    );
+}

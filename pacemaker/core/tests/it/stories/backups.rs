@@ -69,6 +69,7 @@ pub(super) fn note(world: &mut World, order: u64, outcome: Result<Option<BackupL
         .unwrap();
     let outcome = outcome.map(|place| place.map(|place| (content, place)));
     let command = Command::NoteBackup(NoteBackup {
+        reading: None,
         application: ApplicationId(1),
         service: service(),
         order,

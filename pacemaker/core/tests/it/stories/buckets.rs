@@ -29,6 +29,7 @@ fn service() -> ServiceName {
 fn keep_in(url: &str, same: &[u32]) -> Command {
     Command::KeepBackups(KeepBackups {
         bucket: Some(Bucket {
+            keeps_versions: false,
             url: url.to_owned(),
             endpoint: None,
             region: None,
@@ -117,6 +118,7 @@ fn second_backup_of_an_order_that_two_leaders_carried_out_is_deleted() {
     let order = world.state.wanted_backups()[0].order.order;
     let mut noted = |key: &str| {
         world.apply(&Command::NoteBackup(NoteBackup {
+            reading: None,
             application: APPLICATION,
             service: service(),
             order,
@@ -229,16 +231,12 @@ fn backup_that_failed_or_is_overdue_is_a_problem_until_one_is_made() {
         "hello: The last backup of `uploads` failed less than a minute ago: the disk is full.";
     assert_eq!(problems(&world), [format!("{failed} {help}")]);
     back_up(&mut world, "first");
-    let unproven = problems(&world);
-    assert!(
-        matches!(&unproven[..], [one] if one.contains("no proven backup yet")),
-        "{unproven:?}"
-    );
+    assert_eq!(problems(&world), [""; 0], "its test is still to come");
 
     // Whoever restores is told himself.
     world.apply(&order(BackupTask::Restore(None))).unwrap();
     note(&mut world, Err("the disk is full".to_owned()));
-    assert_eq!(problems(&world), unproven);
+    assert_eq!(problems(&world), [""; 0]);
     world.now = world.now.after(Span::seconds(49 * 3_600));
     let overdue =
         "hello: The last backup of `uploads` was made 2 days ago, and the next one is overdue.";

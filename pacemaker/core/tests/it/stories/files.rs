@@ -17,12 +17,13 @@ use pacemaker_core::command::{
     AttachService, Command, DeleteService, DrainNode, KeepBackups, MoveFiles, NoteBackup,
     OrderBackup, PlanBackups, RecordServices, RejectionCode, Restart,
 };
+use pacemaker_core::instances::ClientPurpose;
+use pacemaker_core::records::backups::{BackupLocation, Bucket};
+use pacemaker_core::records::settings::Sealed;
 use pacemaker_core::services::{BackupTask, MoveProgress};
 
 use crate::generators::{exclusive_type, version_spec};
 use crate::world::{Behaviour, World};
-use pacemaker_core::records::backups::{BackupLocation, Bucket};
-use pacemaker_core::records::settings::Sealed;
 
 pub(super) fn with_files() -> VersionSpec {
     let types = ["web", "worker"].map(|name| exclusive_type(name, 1));
@@ -164,6 +165,7 @@ pub(super) fn note(
 ) {
     let due = world.state.wanted_backups().remove(0);
     let command = Command::NoteBackup(NoteBackup {
+        reading: None,
         application: due.application,
         service: due.service,
         order: due.order.order,
@@ -184,6 +186,7 @@ fn move_to(node: NodeId) -> Command {
 /// Orders a move, and waits until the application stands still.
 fn begin_move(world: &mut World, to: NodeId) {
     world.apply(&move_to(to)).unwrap();
+    super::data_jobs::loaded(world, 0);
     world.eventually("nothing runs", 20_000, |world| {
         world.state.is_still(ApplicationId(1))
     });
@@ -211,6 +214,7 @@ fn packed() -> Result<Option<(PackageReference, BackupLocation)>, String> {
 
 fn keep_backups_in_a_bucket(world: &mut World) {
     let bucket = Bucket {
+        keeps_versions: false,
         url: "s3://backups".to_owned(),
         endpoint: None,
         region: None,
@@ -404,7 +408,10 @@ fn client_finds_a_service_that_the_current_version_has_left_out() {
     });
     let here = world.state.applications()[&application].data_node.unwrap();
 
-    let client = world.state.one_off_client(application, InstanceId(99), &[]);
+    let client =
+        world
+            .state
+            .one_off_client((application, ClientPurpose::Files), InstanceId(99), &[]);
     let (node, client) = client.unwrap();
 
     assert_eq!(
@@ -412,9 +419,10 @@ fn client_finds_a_service_that_the_current_version_has_left_out() {
         (here, vec!["uploads".to_owned()])
     );
     assert!(client.services.contains_key("uploads"));
-    let elsewhere = world
-        .state
-        .one_off_client(application, InstanceId(99), &[here]);
+    let elsewhere =
+        world
+            .state
+            .one_off_client((application, ClientPurpose::Files), InstanceId(99), &[here]);
     assert_eq!(elsewhere.unwrap_err().code, RejectionCode::NotOffered);
     let command = world.state.one_off(application, None, InstanceId(99), &[]);
     assert!(command.unwrap().1.directories.is_empty());

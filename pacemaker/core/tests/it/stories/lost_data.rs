@@ -15,14 +15,15 @@ use pacemaker_core::command::{
     Command, DrainNode, MakeServer, NoteBackup, OrderBackup, ReadmitNode, RecordServices,
     RegisterNode, RejectionCode, RemoveNode, RenewServices, StartEmpty,
 };
+use pacemaker_core::instances::ClientPurpose;
+use pacemaker_core::records::backups::BackupLocation;
+use pacemaker_core::records::settings::Sealed;
 use pacemaker_core::services::{BackupTask, ServerState, ServiceWork, Source};
 use serde_json::{Map, Value};
 
 use super::{MAIN, hello, nodes::silence};
 use crate::generators::node;
 use crate::world::{Behaviour, World};
-use pacemaker_core::records::backups::BackupLocation;
-use pacemaker_core::records::settings::Sealed;
 
 pub(super) const SHOP: ApplicationId = ApplicationId(1);
 
@@ -148,6 +149,7 @@ pub(super) type Outcome =
 pub(super) fn note(world: &mut World, outcome: Outcome) {
     let due = world.state.wanted_backups().remove(0);
     let command = Command::NoteBackup(NoteBackup {
+        reading: None,
         application: due.application,
         service: due.service,
         order: due.order.order,
@@ -158,7 +160,7 @@ pub(super) fn note(world: &mut World, outcome: Outcome) {
 }
 
 /// Where instances of an application run.
-fn runs_on(world: &World, application: ApplicationId) -> Vec<NodeId> {
+pub(super) fn runs_on(world: &World, application: ApplicationId) -> Vec<NodeId> {
     let instances = world.state.instances().values();
     let running = instances.filter(|one| one.seen.state == InstanceState::Running);
     running
@@ -260,7 +262,7 @@ fn machine_that_comes_back_brings_its_data_back() {
 }
 
 #[test]
-fn release_waits_until_its_lost_database_is_restored_on_another_server() {
+fn lost_database_is_restored_without_a_release_and_then_the_application_follows() {
     let (mut world, spec) = shop(84, POSTGRES);
     let gone = lose(&mut world, &spec);
     let server = *world.state.applications().keys().last().unwrap();
@@ -268,20 +270,31 @@ fn release_waits_until_its_lost_database_is_restored_on_another_server() {
     lacks_its_data(&mut world, &spec);
 
     order(&mut world, BackupTask::Restore(None));
-    assert!(world.state.awaits_server(SHOP, &name()));
+    let due = world.state.wanted_backups().remove(0);
+    assert!(
+        world
+            .state
+            .obstacle_to(&due)
+            .unwrap()
+            .contains("is starting")
+    );
+    lead_for(&mut world, 10_000);
+    assert_ne!(runs_on(&world, server), [gone]);
+    assert_eq!(world.state.obstacle_to(&due), None);
+    assert_eq!(world.state.applications()[&SHOP].versions.len(), 1);
+    assert!(world.state.problems_of_data()[0].contains("pm job follow"));
+    let client = world
+        .state
+        .one_off_client((SHOP, ClientPurpose::Database), InstanceId(99), &[]);
+    let address = client.unwrap().1.services["db"].reveal()["forwarded"].clone();
+
+    note(&mut world, Ok(None));
     lead_for(&mut world, 10_000);
 
-    assert_ne!(runs_on(&world, server), [gone]);
-    assert!(!world.state.awaits_server(SHOP, &name()));
-    let job = world.state.applications()[&SHOP].job.unwrap();
-    assert_eq!(world.job(job).steps[0].name, StepName::Services);
-    assert_eq!(world.job(job).steps[0].state, JobState::Running);
-    let client = world.state.one_off_client(SHOP, InstanceId(99), &[]);
-    let told = client.unwrap().1.services;
-    note(&mut world, Ok(None));
-    assert_eq!(world.finish(job).state, JobState::Succeeded);
     let current = world.state.applications()[&SHOP].current_version().unwrap();
-    assert_eq!(current.credentials.as_ref(), Some(&told));
-    lead_for(&mut world, 5_000);
+    assert_eq!(
+        current.credentials.as_ref().unwrap()["db"].reveal()["hostname"],
+        address["hostname"]
+    );
     assert_eq!(world.state.applications()[&SHOP].job, None);
 }

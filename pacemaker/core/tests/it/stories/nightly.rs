@@ -6,7 +6,7 @@ use common::api::backups::{TestDepth, TestRestore};
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ApplicationName};
 use common::time::{Span, Timestamp};
-use pacemaker_core::command::{Command, NoteBackup, NoteTestRestore, PlanBackups};
+use pacemaker_core::command::{Command, NoteBackup, NoteTestRestore, OrderBackup, PlanBackups};
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::services::{BackupTask, NO_ROOM};
 
@@ -36,6 +36,7 @@ fn back_up_large(world: &mut World) {
     let order = order(world, BackupTask::Make, None);
     let content: PackageReference = world.upload("large");
     let command = Command::NoteBackup(NoteBackup {
+        reading: None,
         application: ApplicationId(1),
         service: service(),
         order,
@@ -69,7 +70,7 @@ fn due_test(world: &World) -> Option<(u64, TestDepth, bool)> {
 }
 
 #[test]
-fn services_are_backed_up_in_their_first_night_at_different_times() {
+fn services_are_backed_up_after_ten_minutes_and_then_at_night_at_different_times() {
     let mut world = world(181);
     for name in ["two", "three", "four"] {
         let mut spec = with_files();
@@ -78,6 +79,22 @@ fn services_are_backed_up_in_their_first_night_at_different_times() {
         world.finish(job);
     }
 
+    let first = next_due(&world, ApplicationId(4), 0).unwrap();
+    assert_eq!(first.since(world.now), Span(10 * MINUTE));
+    assert_eq!(world.state.problems_of_backups(first), [""; 0]);
+    world.now = first;
+    for (application, service) in world.state.due_nightly(first, 0) {
+        world
+            .apply(&Command::OrderBackup(OrderBackup {
+                application,
+                service,
+                task: BackupTask::Make,
+                of: None,
+            }))
+            .unwrap();
+        let package = world.upload("first");
+        super::lost_data::note(&mut world, Ok(Some((package, BackupLocation::Pacemakers))));
+    }
     let times = (1..=4).map(|id| next_due(&world, ApplicationId(id), 7_200).unwrap());
     let times: BTreeSet<Timestamp> = times.collect();
 
@@ -92,6 +109,8 @@ fn services_are_backed_up_in_their_first_night_at_different_times() {
 #[test]
 fn nightly_backup_is_made_once_a_day_until_it_is_turned_off() {
     let mut world = world(182);
+    pass(&mut world, 10 * MINUTE);
+    back_up(&mut world, None);
     let application = ApplicationId(1);
     let first = next_due(&world, application, 0).unwrap();
     world.now = first;
@@ -113,6 +132,8 @@ fn nightly_backup_is_made_once_a_day_until_it_is_turned_off() {
 fn failed_backup_is_repeated_in_an_hour_but_one_that_does_not_fit_in_the_next_night() {
     for (why, pause) in [("the server is away", HOUR), (NO_ROOM, DAY)] {
         let mut world = world(183);
+        pass(&mut world, 10 * MINUTE);
+        back_up(&mut world, None);
         world.now = next_due(&world, ApplicationId(1), 0).unwrap();
         let order = order(&mut world, BackupTask::Make, None);
         let failed = world.now;

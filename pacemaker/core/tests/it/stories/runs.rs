@@ -46,7 +46,13 @@ fn command_runs_beside_a_deployment() {
         (JobKind::Run, JobState::Succeeded)
     );
     assert!(world.state.assignment(node, 1).unwrap().builds.is_empty());
-    assert!(world.state.jobs_seen(None, None, false, 9, |_| true).len() == 2);
+    assert!(
+        world
+            .state
+            .jobs_seen(None, None, |kind| kind != JobKind::Run, 9, |_| true)
+            .len()
+            == 2
+    );
 }
 
 #[test]

@@ -2,21 +2,25 @@
 //!
 //! It talks to their supervisors directly, so it works while agents are dead. The decisions are in the core.
 
+use std::io;
 use std::time::Duration;
 
 use common::id::ApplicationId;
 use common::time::Timestamp;
 use futures_util::future::join_all;
+use host::bugs::contain;
 use pacemaker_client::supervisor::ask;
 use pacemaker_core::State;
 use pacemaker_core::command::Command;
+use pacemaker_core::records::services::ServiceReference;
 use pacemaker_core::services::standby::{ReplicationStep, ServerSightings};
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::ProviderContext;
-use super::servers::password;
+use crate::backups::BackupKeeper;
 use crate::duties::{AttemptOutcome, Duty, propose_as_platform};
 use crate::raft::Proposer;
+use crate::services::{ProviderContext, password};
 
 /// The time limit for a server's response. A round that waits this long still fits into a lease twice.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(1);
@@ -26,11 +30,15 @@ const ROUND_PAUSE: Duration = Duration::from_millis(250);
 const SHORT_PAUSE: Duration = Duration::from_millis(30);
 const SHORT_PAUSES_FOR: Duration = Duration::from_secs(1);
 
+/// The longest time for which the archive may delay a standby.
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// Watches the databases that have a standby.
 #[derive(Clone, Debug)]
 pub(crate) struct Standbys {
     pub(crate) proposer: Proposer,
     pub(crate) means: ProviderContext,
+    pub(crate) backups: BackupKeeper,
 }
 
 /// The watch over one database.
@@ -40,6 +48,8 @@ pub(crate) struct Watch {
     seen: ServerSightings,
     began: Instant,
     decided: Instant,
+    /// The round of the archive that precedes a confirmation, with its epoch.
+    archiving: Option<(u64, JoinHandle<()>)>,
 }
 
 impl Duty for Standbys {
@@ -56,6 +66,7 @@ impl Duty for Standbys {
             seen: ServerSightings::default(),
             began: now,
             decided: now,
+            archiving: None,
         };
         state
             .replicated_servers()
@@ -102,6 +113,9 @@ impl Duty for Standbys {
             return AttemptOutcome::RetryAfter(if is_recent { SHORT_PAUSE } else { ROUND_PAUSE });
         };
         let step = command.step.clone();
+        if step == ReplicationStep::Confirm && !self.has_archived(watch, served, command.epoch) {
+            return AttemptOutcome::RetryAfter(SHORT_PAUSE);
+        }
         if let Err(reason) =
             propose_as_platform(&self.proposer, Command::StepReplication(command)).await
         {
@@ -117,5 +131,24 @@ impl Duty for Standbys {
         }
         watch.decided = Instant::now();
         AttemptOutcome::RetryAfter(Duration::ZERO)
+    }
+}
+
+impl Standbys {
+    /// A new standby lacks the log from before its copy, so that is archived before it may take over. Returns false while
+    /// this is in progress.
+    fn has_archived(&self, watch: &mut Watch, served: ServiceReference, epoch: u64) -> bool {
+        watch.archiving.take_if(|(begun, _)| *begun != epoch);
+        let (_, task) = watch.archiving.get_or_insert_with(|| {
+let (backups, now) = (self.backups.clone(), self.means.replica.now());
+let key = (served.application, served.service);
+(epoch, tokio::spawn(async move {
+let archived = tokio::time::timeout(ARCHIVE_TIMEOUT, contain(backups.archive_until(&key, now))).await;
+if let Err(error) = archived.map_err(io::Error::from).flatten().flatten() {
+tracing::warn!(application = %key.0, %error, "could not archive the log that a new standby lacks");
+}
+}))
+});
+        task.is_finished()
     }
 }

@@ -1,0 +1,83 @@
+//! The copies of a service's data, and the losses that they survive.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::id::NodeId;
+use crate::time::Timestamp;
+
+/// A copy of a service's data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DataCopy {
+    /// The kind of copy.
+    pub kind: CopyKind,
+    /// Its number, if it is a backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<u64>,
+    /// The time of its data; omitted if it is current.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at: Option<Timestamp>,
+    /// Where it is, such as `on node 2` or `in the bucket`.
+    pub location: String,
+    /// The nodes that have it. It survives the loss of all but one of them. Empty if it is outside the cluster.
+    pub nodes: Vec<NodeId>,
+    /// Whether it passed a full test restore; omitted if it was not tested.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub is_proven: Option<bool>,
+}
+
+/// A kind of copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum CopyKind {
+    /// The data that the application uses.
+    Live,
+    /// A standby that has every acknowledged write.
+    Standby,
+    /// The archived log of a PostgreSQL.
+    Archive,
+    /// A backup.
+    Backup,
+}
+
+impl DataCopy {
+    /// True if it is still there after the loss of this node.
+    #[must_use]
+    pub fn survives(&self, node: NodeId) -> bool {
+        self.nodes != [node]
+    }
+
+    /// `the archive`, `backup 3`.
+    #[must_use]
+    pub fn name(&self) -> String {
+        match self.kind {
+            CopyKind::Live => "the live data".to_owned(),
+            CopyKind::Standby => "the standby".to_owned(),
+            CopyKind::Archive => "the archive".to_owned(),
+            CopyKind::Backup => format!("backup {}", self.backup.unwrap_or_default()),
+        }
+    }
+
+    /// The name with the time of its data.
+    #[must_use]
+    pub fn dated_name(&self) -> String {
+        self.name() + &self.at.map(|at| format!(" from {at}")).unwrap_or_default()
+    }
+
+    /// Its location, its test, and the losses that it survives.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let test = match self.is_proven {
+            Some(true) => ", proven",
+            Some(false) => ", failed its test",
+            None if self.at.is_some() => ", not proven",
+            None => "",
+        };
+        let survives = match self.nodes.len() {
+            0 => "survives the loss of all machines",
+            1 => "lost with that machine",
+            _ => "survives the loss of one machine",
+        };
+        format!("{}{test}: {survives}", self.location)
+    }
+}

@@ -1,0 +1,262 @@
+//! Backups, restores and moves as jobs: what they wait for, and what an abort or a lost machine leaves.
+
+use common::api::backups::FileConsistency;
+use common::application::ServiceSpec;
+use common::id::{JobId, NodeId, ServiceName};
+use common::job::JobState;
+use common::manifest::service::FILESYSTEM;
+use common::time::Span;
+use pacemaker_core::command::{
+    AbortJob, BackUpSet, Command, DrainNode, MoveFiles, NoteBackup, NoteLoaded, RemoveNode,
+    RestoreSet, StartRun,
+};
+use pacemaker_core::records::applications::VersionTarget;
+use pacemaker_core::records::backups::{BackupLocation, BackupReading};
+use pacemaker_core::services::BackupTask;
+
+use super::MAIN;
+use super::lost_data::{SHOP, lead_for, name, note, order, runs_on, shop};
+use super::nodes::silence;
+use crate::world::{Behaviour, World};
+
+/// An application with the directories `db` and `more`, and a set of backups. Returns its node too.
+fn backed_up() -> (World, NodeId) {
+    let (mut world, mut spec) = shop(91, FILESYSTEM);
+    spec.services.push(ServiceSpec {
+        name: ServiceName::parse("more").unwrap(),
+        ..spec.services[0].clone()
+    });
+    world.deploy(&spec, Behaviour::Good, true).unwrap();
+    lead_for(&mut world, 5_000);
+    back_up_set(
+        &mut world,
+        BackUpSet {
+            application: SHOP,
+            is_for_cluster: false,
+        },
+    );
+    let node = runs_on(&world, SHOP)[0];
+    (world, node)
+}
+
+fn back_up_set(world: &mut World, command: BackUpSet) {
+    world.apply(&Command::BackUpSet(command)).unwrap();
+    for _ in 0..2 {
+        let package = world.upload("backup");
+        note(world, Ok(Some((package, BackupLocation::Pacemakers))));
+    }
+}
+
+/// Records that the pending order at this position has copied its data.
+pub(super) fn loaded(world: &mut World, position: usize) {
+    let due = world.state.wanted_backups().remove(position);
+    world
+        .apply(&Command::NoteLoaded(NoteLoaded::of(&due)))
+        .unwrap();
+}
+
+fn running_job(world: &World) -> JobId {
+    world.state.data_jobs().next().unwrap()
+}
+
+fn restore_set(world: &mut World) {
+    world
+        .apply(&Command::RestoreSet(RestoreSet {
+            application: SHOP,
+            set: None,
+        }))
+        .unwrap();
+}
+
+#[test]
+fn a_set_replaces_nothing_until_all_is_loaded_and_needs_no_free_node() {
+    let (mut world, node) = backed_up();
+    world
+        .apply(&Command::DrainNode(DrainNode { node }))
+        .unwrap();
+    restore_set(&mut world);
+    let job = running_job(&world);
+
+    loaded(&mut world, 0);
+    lead_for(&mut world, 2_000);
+    assert_eq!(runs_on(&world, SHOP), [node]);
+    assert!(world.state.progress_of(job).unwrap().contains("of the set"));
+    loaded(&mut world, 1);
+    assert!(world.apply(&Command::AbortJob(AbortJob { job })).is_err());
+    note(&mut world, Ok(None));
+    lead_for(&mut world, 5_000);
+    assert_eq!(runs_on(&world, SHOP), []);
+    assert!(world.state.routes().lookup(MAIN).unwrap().hold);
+    note(&mut world, Ok(None));
+
+    assert_eq!(world.finish(job).state, JobState::Succeeded);
+    assert_eq!(runs_on(&world, SHOP), [node]);
+    assert_eq!(world.state.applications()[&SHOP].versions.len(), 1);
+}
+
+#[test]
+fn aborting_one_restore_ends_its_set_and_discards_what_was_loaded() {
+    let (mut world, _) = backed_up();
+    restore_set(&mut world);
+    loaded(&mut world, 1);
+    let (job, other) = (running_job(&world), world.state.wanted_backups().remove(1));
+
+    world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
+
+    assert_eq!(world.job(job).state, JobState::Aborted);
+    assert_eq!(world.state.data_jobs().count(), 0);
+    assert!(
+        world
+            .state
+            .backups_of(SHOP, &other.service)
+            .unwrap()
+            .discarded
+            .contains(&other.order.loaded_number())
+    );
+}
+
+#[test]
+fn an_aborted_move_runs_where_it_was() {
+    let (mut world, node) = backed_up();
+    let target = NodeId(node.0 % 3 + 1);
+    world
+        .apply(&Command::MoveFiles(MoveFiles {
+            application: SHOP,
+            service: name(),
+            node: target,
+        }))
+        .unwrap();
+    lead_for(&mut world, 5_000);
+    assert_eq!(runs_on(&world, SHOP), [node], "during the first pass");
+    loaded(&mut world, 0);
+    lead_for(&mut world, 5_000);
+    assert_eq!(runs_on(&world, SHOP), []);
+
+    let again = NoteLoaded {
+        is_undone: true,
+        ..NoteLoaded::of(&world.state.wanted_backups()[0])
+    };
+    world.apply(&Command::NoteLoaded(again)).unwrap();
+    lead_for(&mut world, 5_000);
+    assert_eq!(runs_on(&world, SHOP), [node], "during another attempt");
+    loaded(&mut world, 0);
+
+    world
+        .apply(&Command::AbortJob(AbortJob {
+            job: running_job(&world),
+        }))
+        .unwrap();
+    lead_for(&mut world, 5_000);
+
+    assert_eq!(runs_on(&world, SHOP), [node]);
+}
+
+#[test]
+fn a_restore_on_a_dead_machine_says_what_to_do_and_that_works() {
+    let (mut world, node) = backed_up();
+    order(&mut world, BackupTask::Restore(None));
+    loaded(&mut world, 0);
+    let job = running_job(&world);
+    silence(&mut world, node);
+    lead_for(&mut world, 10_000);
+    let advice = world.state.progress_of(job).unwrap();
+    assert!(
+        advice.contains(&format!("`pm node remove {node}`")),
+        "{advice}"
+    );
+
+    world
+        .apply(&Command::RemoveNode(RemoveNode {
+            node,
+            loses_data: true,
+        }))
+        .unwrap();
+    restore_set(&mut world);
+    note(&mut world, Ok(None));
+    note(&mut world, Ok(None));
+    lead_for(&mut world, 5_000);
+
+    assert_eq!(world.job(job).state, JobState::Failed);
+    assert_eq!(runs_on(&world, SHOP).len(), 1);
+}
+
+#[test]
+fn backups_for_the_cluster_displace_no_others() {
+    let (mut world, _) = backed_up();
+
+    for _ in 0..9 {
+        back_up_set(
+            &mut world,
+            BackUpSet {
+                application: SHOP,
+                is_for_cluster: true,
+            },
+        );
+    }
+
+    let kept = &world.state.backups_of(SHOP, &name()).unwrap().kept;
+    assert_eq!(
+        kept.iter().map(|one| one.number).collect::<Vec<_>>(),
+        [1, 9, 10]
+    );
+}
+
+#[test]
+fn no_command_runs_and_no_version_goes_live_while_files_are_replaced() {
+    let (mut world, node) = backed_up();
+    let current = world.state.applications()[&SHOP]
+        .current_version()
+        .unwrap()
+        .clone();
+    let run = Command::StartRun(StartRun {
+        target: VersionTarget {
+            application: SHOP,
+            version: current.number,
+        },
+        instance_type: current.spec.instance_types[0].name.clone(),
+        node,
+        program: "import".to_owned(),
+        command: None,
+    });
+    world.apply(&run).unwrap();
+    order(&mut world, BackupTask::Restore(None));
+
+    loaded(&mut world, 0);
+
+    assert!(world.state.applications()[&SHOP].runs.is_empty());
+    assert!(world.apply(&run).is_err());
+    let (job, _) = world.deploy(&current.spec, Behaviour::Good, true).unwrap();
+    lead_for(&mut world, 5_000);
+    assert_eq!(
+        world.state.applications()[&SHOP].current,
+        Some(current.number)
+    );
+    note(&mut world, Ok(None));
+    assert_eq!(world.finish(job).state, JobState::Succeeded);
+}
+
+#[test]
+fn backups_of_changing_files_do_not_displace_the_last_of_one_moment() {
+    let (mut world, _) = backed_up();
+    let live = std::iter::repeat_n(FileConsistency::Live("the disk is full".to_owned()), 9);
+
+    for consistency in [FileConsistency::Frozen(Span(5))].into_iter().chain(live) {
+        order(&mut world, BackupTask::Make);
+        let stored = Ok(Some((world.upload("backup"), BackupLocation::Pacemakers)));
+        let reading = Some(BackupReading {
+            began: world.now,
+            consistency: Some(consistency),
+        });
+        world
+            .apply(&Command::NoteBackup(NoteBackup {
+                reading,
+                ..NoteBackup::of(&world.state.wanted_backups()[0], stored)
+            }))
+            .unwrap();
+    }
+
+    assert_eq!(
+        world.state.backups_of(SHOP, &name()).unwrap().kept[0].number,
+        2
+    );
+}
