@@ -69,6 +69,7 @@ mod raft;
 mod random;
 mod replica;
 mod repositories;
+mod s3_endpoint;
 mod scraper;
 mod sealing;
 mod services;

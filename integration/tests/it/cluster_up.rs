@@ -1,5 +1,6 @@
 //! `pm up`, `pm cluster upgrade` and `pm cluster backup`, on servers that have nothing but systemd and `sshd`.
 
+mod disasters;
 mod servers;
 
 use std::fs;
@@ -338,6 +339,8 @@ async fn a_cluster_and_its_data_come_back_after_every_machine_is_lost() -> Resul
             echo hush-4711 | pm env set notes TOKEN
             pm run notes -- sh -c 'echo remember >/data/files/note'
             pm service backup notes files
+            pm cluster status >status || grep 'All copies of .* node 1.*pm service store' status
+            pm cluster backup --skip-services cluster.tar
             pm cluster backup cluster.tar
             echo "{SECRET}" | pm service store s3://backups/cluster --endpoint http://{bucket} --access-key {ACCESS_KEY}
             echo 'a long passphrase' | pm cluster backup --every 1d
@@ -352,6 +355,9 @@ async fn a_cluster_and_its_data_come_back_after_every_machine_is_lost() -> Resul
         &said,
         &[
             "Wrote and checked cluster.tar",
+            "All copies of `files` of `notes`",
+            "lacks the changes to `files` of `notes` since",
+            "backed up the services of `notes`",
             "s3://backups/cluster/clusters/",
         ],
     )?;
@@ -381,7 +387,7 @@ async fn a_cluster_and_its_data_come_back_after_every_machine_is_lost() -> Resul
         &said,
         &[
             "removing the lost node 1",
-            "restored `files` of `notes`",
+            "into `files` of `notes`. The data is from",
             "2 machines",
         ],
     )?;

@@ -9,6 +9,7 @@ pub(crate) mod gate;
 mod heroku;
 mod inside;
 mod managed;
+mod moment;
 mod mysql;
 mod programs;
 pub(crate) mod recovery;

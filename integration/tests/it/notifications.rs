@@ -19,7 +19,7 @@ const PYTHON: &str = "/usr/bin/python3";
 /// An HTTP server and an SMTP server.
 pub(crate) struct Receivers {
     directory: TempDir,
-    http: String,
+    pub(crate) http: String,
     smtp: String,
     /// The URLs of the servers with STARTTLS and with TLS.
     secure_smtp: [String; 2],

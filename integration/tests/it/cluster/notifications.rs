@@ -1,7 +1,7 @@
-//! The leader dies between an event and its message.
+//! The leader dies between an event and its message, or no leader is left.
 
 use anyhow::{Result, ensure};
-use integration::{NamespaceCluster, TestApp};
+use integration::{NamespaceCluster, TestApp, eventually};
 use testing::{need, require};
 
 use super::THREE;
@@ -46,6 +46,44 @@ async fn the_next_leader_sends_each_message_once_and_reports_the_dead_machine() 
     );
     let all = receivers.at("/all");
     ensure!(all.len() == 3, "{all:?}");
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_last_pacemaker_reports_the_lost_majority_and_the_heartbeat_stops() -> Result<()> {
+    require(&[need::AIOSMTPD]);
+    let mut cluster = NamespaceCluster::start(&THREE).await?;
+    let receivers = Receivers::start(&cluster.network.observer().to_string()).await?;
+    receivers
+        .add(&cluster.logins(), "/all", &["webhook"])
+        .await?
+        .success()?;
+    cluster
+        .pm(&["notify", "heartbeat", "monitor.test/ping"])
+        .await?
+        .failure()?;
+    cluster
+        .pm(&["notify", "heartbeat", &format!("{}/beat", receivers.http)])
+        .await?
+        .success()?;
+    let beats = |count| {
+        let receivers = &receivers;
+        eventually("the monitor is called", move || async move {
+            (receivers.at("/beat").len() > count).then_some(())
+        })
+    };
+    beats(1).await?;
+    let others = cluster.pacemakers_but(&[cluster.leader().await?]);
+
+    cluster.cut_power(&others)?;
+
+    let before = receivers.at("/beat").len();
+    receivers.wait_for("/all", "finds no leader").await?;
+    ensure!(receivers.at("/beat").len() == before);
+    cluster.restore_power(others[0])?;
+    receivers.wait_for("/all", "has a leader again").await?;
+    beats(before).await?;
     cluster.passed();
     Ok(())
 }

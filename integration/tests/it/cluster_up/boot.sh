@@ -1,13 +1,21 @@
-# Boots a server in a network namespace: `boot.sh DEBIAN_ROOT DIRECTORY NAMESPACE PUBLIC_KEY`. Needs its own mounts.
+# Boots a server in a network namespace: `boot.sh DEBIAN_ROOT DIRECTORY NAMESPACE PUBLIC_KEY SYSTEM`. Needs its own mounts.
 set -euo pipefail
 debian=$1 place=$2 name=$3 root=$2/root
 mkdir -p "$place"/{upper,work,root,data}
 mount -t overlay overlay -o "lowerdir=$debian,upperdir=$place/upper,workdir=$place/work" "$root"
+if [ "$5" = WithPrograms ]; then
+    mkdir "$place"/usr-{upper,work}
+    mount -t overlay overlay -o "lowerdir=$debian/usr:/usr,upperdir=$place/usr-upper,workdir=$place/usr-work" "$root/usr"
+    cp -an /etc/{alternatives,containers,mysql,postgresql-common} "$root/etc"
+    # For the own networks of instances.
+    export SYSTEMD_NSPAWN_API_VFS_WRITABLE=network
+fi
 # Sandboxes put overlays on it, so it cannot be one itself.
 mkdir -p "$root/var/lib/paasmaker"
 mount --bind "$place/data" "$root/var/lib/paasmaker"
 install -D -m 600 "$4" "$root/root/.ssh/authorized_keys"
 echo "$name" >"$root/etc/hostname"
+echo "127.0.0.1 localhost" >"$root/etc/hosts"
 
 # Each systemd needs a control group of its own, wherever this machine mounts their hierarchies.
 for hierarchy in /sys/fs/cgroup /sys/fs/cgroup/{systemd,unified}; do

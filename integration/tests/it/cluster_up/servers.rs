@@ -23,9 +23,21 @@ pub(super) struct Servers {
     directory: TempDir,
 }
 
+/// The software of a server.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum System {
+    Empty,
+    /// It also has the programs of this machine, such as database servers.
+    WithPrograms,
+}
+
 impl Servers {
     /// Boots up to four servers.
     pub(super) async fn boot(count: u8) -> Result<Self> {
+        Self::boot_with(count, System::Empty).await
+    }
+
+    pub(super) async fn boot_with(count: u8, system: System) -> Result<Self> {
         require(&[need::ROOT, need::NSPAWN, need::SSH]);
         let (debian, network) = (need::DEBIAN_SERVER.path(), Network::build(count)?);
         let directory = tempfile::tempdir()?;
@@ -59,7 +71,9 @@ impl Servers {
             let mut boot = Command::new("unshare");
             boot.args(["--mount", "bash"])
                 .args([&script, &debian, &place.join(&namespace)]);
-            boot.arg(&namespace).arg(place.join("key.pub"));
+            boot.arg(&namespace)
+                .arg(place.join("key.pub"))
+                .arg(format!("{system:?}"));
             let log = File::create(place.join(format!("{namespace}.log")))?;
             machines.push(
                 boot.stdin(Stdio::null())

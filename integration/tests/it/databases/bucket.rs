@@ -106,6 +106,11 @@ async fn backups_in_a_bucket_are_deleted_only_if_the_cluster_gave_them_up() -> R
     fs::create_dir_all(root.join("backups"))?;
     let port = serve(&root).await?.port();
     let address = ["s3://backups/cluster", &format!("http://127.0.0.1:{port}")];
+    let typo = store(&dev, [address[0], &format!("localhost:{port}")], SECRET)
+        .await?
+        .failure()?
+        .stderr;
+    assert!(typo.contains("is not a URL such as"), "{typo}");
     let refused = store(&dev, address, "wrong").await?.failure()?.stderr;
     assert!(refused.contains("SignatureDoesNotMatch"), "{refused}");
     store(&dev, address, SECRET).await?.success()?;

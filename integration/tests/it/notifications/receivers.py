@@ -30,6 +30,11 @@ class Webhooks(BaseHTTPRequestHandler):
         self.send_response(503 if is_closed else 200)
         self.end_headers()
 
+    def do_GET(self):
+        note(to=self.path, id="", body="")
+        self.send_response(200)
+        self.end_headers()
+
     def log_message(self, *_):
         pass
 

@@ -1,0 +1,302 @@
+//! Each kind of application goes through each event that concerns its data, on servers that `pm up` has set up.
+//!
+//! Where a message names the next command, the test runs that one.
+
+mod rows;
+
+use std::fs;
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, ensure};
+use futures_util::future::try_join_all;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use integration::eventually;
+use pacemaker_client::tls::wall_clock;
+use testing::{need, require, rounds};
+
+use self::rows::{Counter, Row, obey};
+use super::ensure_contains;
+use super::servers::{Servers, System};
+use crate::databases::bucket::{ACCESS_KEY, SECRET, serve_at};
+
+#[derive(Clone, Copy, Debug)]
+enum Event {
+    Restore,
+    Clone,
+    Move,
+    Drain,
+    MachineLost,
+    AllLost,
+}
+
+#[tokio::test]
+async fn applications_keep_their_data_through_disasters() -> Result<()> {
+    use Event::{AllLost, Clone, Drain, MachineLost, Move, Restore};
+    use Row::{Files, Image, Mariadb, Network, Plain, Redis, Sleeper, Standby};
+    let rows = [
+        Standby, Network, Files, Image, Plain, Mariadb, Redis, Sleeper,
+    ];
+    let events = [Clone, Restore, Move, Drain, MachineLost, AllLost];
+    require(&[
+        need::POSTGRES,
+        need::MARIADB,
+        need::REDIS,
+        need::BUILDAH,
+        need::BUSYBOX,
+    ]);
+    let servers = &Servers::boot_with(4, System::WithPrograms).await?;
+    servers.run("pm up one two three").await?;
+    let deployments = stream::iter(rows)
+        .take(rounds(3, 3, 8))
+        .map(|row| Counter::deploy(servers, row, ""));
+    let all: &[Counter<'_>] = &deployments.buffered(2).try_collect::<Vec<_>>().await?;
+    // A schedule starts the archive at once.
+    each(all, async |one| {
+        one.service("backup --every 24")
+            .await
+            .and(one.write().await)
+    })
+    .await?;
+
+    for event in events.into_iter().skip(rounds(1, 1, 0)) {
+        let began = Instant::now();
+        let outcome = match event {
+            Clone => {
+                stream::iter(all)
+                    .map(Ok)
+                    .try_for_each_concurrent(2, clone)
+                    .await
+            }
+            Restore => each(all, restore).await,
+            Move => {
+                each(all, async |one| {
+                    one.writing(move_through(one, &[1, 2])).await
+                })
+                .await
+            }
+            Drain => drain(servers, all).await,
+            MachineLost => lose_machine(servers, all).await,
+            AllLost => lose_all(servers, all).await,
+        };
+        outcome.with_context(|| format!("{event:?}"))?;
+
+        each(all, async |one| {
+            let found = one.has_all_up_to(u32::MAX).await?.len();
+            println!(
+                "{event:?}, {:?}: all {found} numbers after {:.0?}",
+                one.row,
+                began.elapsed()
+            );
+            Ok(())
+        })
+        .await
+        .with_context(|| format!("after {event:?}"))?;
+    }
+    Ok(())
+}
+
+/// Does something with all applications at once. An error has the cluster's explanation.
+async fn each<'a, T>(
+    all: &[Counter<'a>],
+    action: impl AsyncFn(&Counter<'a>) -> Result<T>,
+) -> Result<()> {
+    let outcomes = all.iter().map(async |one| {
+let Err(error) = action(one).await else { return Ok(()) };
+let (name, target) = (&one.name, &one.target);
+let line = format!("set +e; pm service show {target}; pm job list {name}; for one in {name} db.{name}; do pm why $one; pm logs $one | tail; done");
+Err(error.context(one.servers.try_run(&line).await?.stdout))
+});
+    try_join_all(outcomes).await.map(drop)
+}
+
+/// Restores a backup that was made under writes, and undoes that.
+async fn restore(one: &Counter<'_>) -> Result<()> {
+    let before = one.write().await?;
+    let made = one.writing(one.service("backup")).await?;
+    ensure!(
+        one.target.ends_with(" db") || made.contains("are of one moment"),
+        "{made}"
+    );
+    let after = one.write().await?;
+    let live = one.acknowledged.borrow().clone();
+
+    let restored = one.service("restore --yes").await?;
+
+    ensure_contains(&restored, &["pm job abort", "The data is from"])?;
+    ensure!(
+        !one.has_all_up_to(before).await?.contains(&after),
+        "nothing was restored"
+    );
+    one.acknowledged.replace(live);
+    obey(one.servers, &restored, "pm service restore")
+        .await
+        .map(drop)
+}
+
+async fn clone(one: &Counter<'_>) -> Result<()> {
+    let twin = Counter::deploy(one.servers, one.row, "twin").await?;
+    for _ in 0..10 {
+        one.write().await?;
+    }
+    twin.acknowledged.replace(one.acknowledged.borrow().clone());
+
+    one.servers
+        .run(&format!(
+            "pm service clone {} {} --yes",
+            one.name, twin.name
+        ))
+        .await?;
+
+    twin.has_all_up_to(u32::MAX)
+        .await
+        .context(twin.name.clone())?;
+    one.servers
+        .run(&format!("pm delete {} --yes --no-backup", twin.name))
+        .await
+        .map(drop)
+}
+
+/// Moves the data to each node, unless it is there.
+async fn move_through(one: &Counter<'_>, nodes: &[u8]) -> Result<()> {
+    for node in nodes {
+        settle(one).await?;
+        if !one
+            .service("show")
+            .await?
+            .contains(&format!("the live data, on node {node}"))
+        {
+            one.service(&format!("move --yes --to {node}")).await?;
+        }
+    }
+    settle(one).await
+}
+
+/// Waits for the release that follows the move of a server, and for the standby.
+async fn settle(one: &Counter<'_>) -> Result<()> {
+    one.until("the standby is in sync", |service| {
+        service.standby.as_ref().is_none_or(|one| one.is_in_sync)
+    })
+    .await?;
+    let jobs = format!("pm job list {}", one.name);
+    eventually("no job runs", async || {
+        one.servers
+            .run(&jobs)
+            .await
+            .ok()
+            .filter(|jobs| !jobs.contains("running"))
+    })
+    .await
+    .map(drop)
+}
+
+/// All data is on node 2.
+async fn drain(servers: &Servers, all: &[Counter<'_>]) -> Result<()> {
+    servers.run("pm node drain 2 --yes --detach").await?;
+    each(all, async |one| {
+        // A standby takes over by itself.
+        if one.row != Row::Standby {
+            one.service("backup").await?;
+            one.service("restore --yes").await?;
+            let owner = if one.target.ends_with(" db") {
+                "db."
+            } else {
+                ""
+            };
+            let advice = servers.run(&format!("pm why {owner}{}", one.name)).await?;
+            one.writing(obey(one.servers, &advice, "pm service move"))
+                .await?;
+        }
+        one.writing(servers.run("pm node drain 2 --yes")).await
+    })
+    .await?;
+    servers.run("pm node undrain 2").await.map(drop)
+}
+
+/// Writes what only the archive of a PostgreSQL will have. For `Network`, the backup stays the newer copy.
+async fn write_to_archive(one: &Counter<'_>) -> Result<()> {
+    if ![Row::Plain, Row::Standby].contains(&one.row) {
+        return Ok(());
+    }
+    one.write().await?;
+    let shown = one.service("show").await?;
+    ensure!(!shown.contains("a hole"), "{shown}");
+    let written = Some(wall_clock());
+    one.write()
+        .await
+        .map(|last| one.acknowledged.borrow_mut().remove(&last))?;
+    let archived = || {
+        one.until("the write is archived", |service| {
+            service.sources().any(|copy| copy.at > written)
+        })
+    };
+    // A round takes as long as the tests wait.
+    if archived().await.is_err() {
+        archived().await?;
+    }
+    Ok(())
+}
+
+async fn lose_machine(servers: &Servers, all: &[Counter<'_>]) -> Result<()> {
+    each(all, async |one| {
+        move_through(one, &[3]).await?;
+        one.service("backup").await?;
+        if one.row == Row::Standby {
+            one.write().await.map(drop)
+        } else {
+            write_to_archive(one).await
+        }
+    })
+    .await?;
+    let before = wall_clock();
+
+    servers.network.cut_power(&[3])?;
+
+    let advice = eventually("the machine is missed", async || {
+        servers
+            .run("pm why files")
+            .await
+            .ok()
+            .filter(|text| text.contains("lost for good"))
+    })
+    .await?;
+    ensure!(!advice.contains("gets requests"), "{advice}");
+    let removed = eventually("the node is removed", async || {
+        obey(servers, &advice, "pm node remove").await.ok()
+    })
+    .await?;
+    each(all, async |one| {
+if one.row != Row::Standby {
+return obey(one.servers, &removed, &format!("pm service restore {}", one.target)).await.map(drop);
+}
+// The old primary died before this time was archived.
+let expected = one.acknowledged.borrow().last().copied().unwrap_or_default();
+one.write().await?;
+one.service(&format!("restore --to {before} --into before")).await?;
+let last = servers.run("echo \"SELECT 'last=' || max(number) || '.' FROM numbers\" | pm service shell standby before").await?;
+ensure_contains(&last, &[&format!("last={expected}.")])
+}).await
+}
+
+async fn lose_all(servers: &Servers, all: &[Counter<'_>]) -> Result<()> {
+    let buckets = servers.directory().join("buckets");
+    fs::create_dir_all(buckets.join("backups"))?;
+    let bucket = serve_at(&buckets, servers.network.observer()).await?;
+    servers.run(&format!("echo \"{SECRET}\" | pm service store s3://backups/cluster --endpoint http://{bucket} --access-key {ACCESS_KEY}")).await?;
+    let made = servers.run("pm cluster backup cluster.tar").await?;
+    ensure!(!made.contains("lacks"), "{made}");
+    each(all, write_to_archive).await?;
+    each(all, settle).await?;
+
+    servers.network.cut_power(&[1, 2])?;
+    let restored = servers
+        .run("pm up four --restore cluster.tar --yes")
+        .await?;
+
+    for one in all {
+        one.router.set(servers.port(4, 80));
+    }
+    ensure_contains(
+        &restored,
+        &["Restored the archive into `db` of `standby`. The data is from"],
+    )
+}

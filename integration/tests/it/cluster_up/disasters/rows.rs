@@ -1,0 +1,225 @@
+//! The applications of the table. Each stores numbers, and the test remembers those that it has acknowledged.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use common::api::applications::ServiceView;
+use integration::{Connection, eventually, lasts};
+use serde_json::{Value, json};
+
+use crate::cluster_up::servers::Servers;
+
+/// The time between two writes of an application during an event.
+const WRITE_INTERVAL: Duration = Duration::from_millis(400);
+
+/// A kind of application.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Row {
+    Plain,
+    Network,
+    Standby,
+    Files,
+    Image,
+    Mariadb,
+    Redis,
+    Sleeper,
+}
+
+impl Row {
+    /// The name of its service, and the case in `numbers.sh`.
+    const fn storage(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Plain | Self::Network | Self::Standby => ("db", "postgres"),
+            Self::Files | Self::Sleeper => ("kept", "files"),
+            Self::Image => ("image-volumes", "volume"),
+            Self::Mariadb => ("db", "mysql"),
+            Self::Redis => ("db", "redis"),
+        }
+    }
+
+    fn manifest(self, name: &str) -> Value {
+        let mut manifest = json!({ "manifest": { "format": 1 }, "application": { "name": name } });
+        let mut web = json!({ "name": "web", "hostnames": [format!("{name}.test")], "stop": { "signal": "KILL" } });
+        let (mut plugin, mut parameters) = ("shell", json!({ "launch_command": "sh start" }));
+        match self.storage() {
+            (_, "files") => manifest["application"]["keep"] = json!(["uploads"]),
+            (_, "volume") => {
+                (plugin, parameters) = ("image", json!({ "build": {}, "volumes": ["/srv"] }));
+            }
+            (name, kind) => {
+                let env = json!({ "SERVER": "{hostname}", "SERVER_AT": "{port}", "ACCOUNT": "{username}", "SECRET": "{password}" });
+                manifest["services"] = json!([{ "name": name, "plugin": format!("paasmaker.service.{kind}"), "env": env }]);
+            }
+        }
+        match self {
+            Self::Network => web["port"] = 8080.into(),
+            Self::Standby => manifest["services"][0]["standby"] = true.into(),
+            Self::Sleeper => web["sleep"] = "5s".into(),
+            Self::Plain | Self::Files | Self::Image | Self::Mariadb | Self::Redis => {}
+        }
+        web["runtime"] = json!({ "plugin": format!("paasmaker.runtime.{plugin}"), "version": 1, "parameters": parameters });
+        manifest["instances"] = json!([web]);
+        manifest
+    }
+}
+
+/// A deployed application.
+pub(super) struct Counter<'a> {
+    pub(super) servers: &'a Servers,
+    pub(super) row: Row,
+    pub(super) name: String,
+    /// The application and its service, as commands take them.
+    pub(super) target: String,
+    pub(super) router: Cell<SocketAddr>,
+    pub(super) acknowledged: RefCell<BTreeSet<u32>>,
+    last: Cell<u32>,
+}
+
+impl<'a> Counter<'a> {
+    pub(super) async fn deploy(servers: &'a Servers, row: Row, suffix: &str) -> Result<Self> {
+        let (name, (service, store)) = (format!("{row:?}{suffix}").to_lowercase(), row.storage());
+        let project = servers.directory().join(&name);
+        fs::create_dir_all(project.join("cgi-bin"))?;
+        for (file, text) in [
+            ("manifest.yml", row.manifest(&name).to_string().as_str()),
+            ("store", store),
+            ("start", "exec busybox httpd -f -p $PORT"),
+            ("cgi-bin/numbers", include_str!("numbers.sh")),
+            (
+                "prepare",
+                if row == Row::Image {
+                    include_str!("image.sh")
+                } else {
+                    ""
+                },
+            ),
+        ] {
+            fs::write(project.join(file), text)?;
+        }
+        servers
+            .run(&format!(
+                "cd {name}; chmod +x cgi-bin/*; bash prepare; pm deploy"
+            ))
+            .await?;
+        Ok(Self {
+            servers,
+            row,
+            target: format!("{name} {service}"),
+            name,
+            router: servers.port(1, 80).into(),
+            acknowledged: RefCell::default(),
+            last: Cell::default(),
+        })
+    }
+
+    /// Runs a verb of `pm service` on its service.
+    pub(super) async fn service(&self, verb: &str) -> Result<String> {
+        self.servers
+            .run(&format!("pm service {verb} {}", self.target))
+            .await
+    }
+
+    /// Waits until its service is in a state.
+    pub(super) async fn until(
+        &self,
+        state: &str,
+        is_reached: impl Fn(&ServiceView) -> bool,
+    ) -> Result<()> {
+        let reached = eventually(state, async || {
+            lasts(Duration::from_secs(2)).await;
+            serde_json::from_str(&self.service("show --format json").await.ok()?)
+                .ok()
+                .filter(&is_reached)
+        });
+        reached.await.map(drop)
+    }
+
+    async fn request(&self, query: &str) -> Result<String> {
+        let mut connection = Connection::open(self.router.get()).await?;
+        let response = connection
+            .get(
+                &format!("{}.test", self.name),
+                &format!("/cgi-bin/numbers?{query}"),
+            )
+            .await?;
+        ensure!(
+            response.status == 200,
+            "{}: {}",
+            response.status,
+            response.text()
+        );
+        Ok(response.text())
+    }
+
+    async fn try_write(&self) -> Result<u32> {
+        self.last.update(|last| last + 1);
+        let number = self.last.get();
+        self.request(&number.to_string()).await?;
+        self.acknowledged.borrow_mut().insert(number);
+        Ok(number)
+    }
+
+    /// Stores another number, and returns it.
+    pub(super) async fn write(&self) -> Result<u32> {
+        match eventually("it stores a number", async || self.try_write().await.ok()).await {
+            Ok(number) => Ok(number),
+            Err(_) => self.try_write().await.context("storing a number"),
+        }
+    }
+
+    /// Stores numbers during an event. Some of these writes may fail.
+    pub(super) async fn writing<T>(&self, event: impl Future<Output = T>) -> T {
+        let is_over = Cell::new(false);
+        let writes = async {
+            while !is_over.get() && self.row != Row::Sleeper {
+                drop(self.try_write().await);
+                lasts(WRITE_INTERVAL).await;
+            }
+        };
+        let event = async {
+            let outcome = event.await;
+            is_over.set(true);
+            outcome
+        };
+        tokio::join!(event, writes).0
+    }
+
+    /// Checks that it takes writes, and has all numbers that it has acknowledged up to `last`. Returns what it has.
+    pub(super) async fn has_all_up_to(&self, last: u32) -> Result<BTreeSet<u32>> {
+        self.write().await?;
+        let listed =
+            eventually("it lists its numbers", async || self.request("").await.ok()).await?;
+        let stored = listed
+            .lines()
+            .map(str::parse)
+            .collect::<Result<BTreeSet<u32>, _>>()?;
+        let missing: Vec<u32> = self
+            .acknowledged
+            .borrow()
+            .range(..=last)
+            .filter(|one| !stored.contains(one))
+            .copied()
+            .collect();
+        ensure!(missing.is_empty(), "it has lost {missing:?}");
+        Ok(stored)
+    }
+}
+
+/// Runs the command in a message that begins with these words. If that wants a confirmation, runs the one it prints.
+pub(super) async fn obey(servers: &Servers, message: &str, words: &str) -> Result<String> {
+    let command = |text: &str| {
+        let rest = text.find(words).and_then(|start| text.get(start..));
+        rest.and_then(|rest| rest.split(['`', '\n']).next())
+            .map(str::to_owned)
+            .with_context(|| format!("`{words}` is missing in:\n{text}"))
+    };
+    let first = servers.try_run(&command(message)?).await?;
+    if first.code == Some(0) {
+        return Ok(first.stderr + &first.stdout);
+    }
+    servers.run(&command(&first.stderr)?).await
+}

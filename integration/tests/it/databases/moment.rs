@@ -1,0 +1,169 @@
+//! Backups of files are of one moment, a freeze always ends, and sets restore databases and files together.
+
+use std::fs;
+
+use anyhow::{Context as _, Result, ensure};
+use integration::{DevProcess, TestApp, eventually, pm_program};
+use serde_json::json;
+use testing::{need, require};
+
+use crate::support::{deploy, typed};
+
+/// Counts in two mapped files, which are never more than one apart. Its first argument is their prefix.
+const COUNTER: &str = "import mmap, os, sys, time
+def mapped(name):
+    file = os.open(f'/data/files/{sys.argv[1]}-{name}', os.O_RDWR | os.O_CREAT)
+    os.write(file, b'0' * 9 + os.urandom(4_000_000))
+    return mmap.mmap(file, 9)
+files = [mapped('a'), mapped('b')]
+for number in range(10**9):
+    for file in files: file[:] = b'%09d' % number
+    time.sleep(0.0005)";
+
+async fn deploy_counter(dev: &DevProcess) -> Result<()> {
+    let mut shop = TestApp::command("shop", "python3 counter.py instance")?;
+    shop.file("counter.py", COUNTER)?;
+    shop.set("/instances/0/standalone", true.into())?.set(
+        "/services",
+        json!([{ "name": "files", "plugin": "paasmaker.service.filesystem" }]),
+    )?;
+    deploy(dev, &shop).await
+}
+
+/// Runs a command line, and returns all its output.
+async fn shell(dev: &DevProcess, line: &str) -> Result<String> {
+    let mut bash = tokio::process::Command::new("bash");
+    bash.env("XDG_CONFIG_HOME", dev.config_home())
+        .env("PROGRAM", pm_program()?);
+    let output = typed(
+        bash,
+        dev.directory(),
+        &format!("pm() {{ \"$PROGRAM\" \"$@\"; }}\n{line}"),
+    )
+    .await?
+    .success()?;
+    Ok(output.stderr + &output.stdout)
+}
+
+#[tokio::test]
+async fn mapped_files_of_an_instance_and_of_a_command_are_of_one_moment() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    deploy_counter(&dev).await?;
+    shell(&dev, "pm run shop --detach -- python3 counter.py command").await?;
+    eventually("the command counts", async || {
+        shell(&dev, "pm run shop -- test -s /data/files/command-b")
+            .await
+            .ok()
+    })
+    .await?;
+
+    let output = shell(
+        &dev,
+        "pm service backup shop; pm service backup shop --download 1 | tar xz",
+    )
+    .await?;
+
+    if output.contains("has no sandboxes") {
+        require(&[need::SANDBOXES]);
+    }
+    ensure!(output.contains("are of one moment"), "{output}");
+    for writer in ["instance", "command"] {
+        let number = |name| {
+            anyhow::Ok(
+                str::from_utf8(&fs::read(dev.directory().join(format!("{writer}-{name}")))?[..9])?
+                    .parse::<u64>()?,
+            )
+        };
+        let (first, second) = (number('a')?, number('b')?);
+        ensure!(
+            first > 0 && first.abs_diff(second) <= 1,
+            "{writer}: {first}, {second}"
+        );
+    }
+    let advice = shell(&dev, "pm what-if lose 1; pm cluster status").await?;
+    ensure!(
+        advice.contains("pm service store") && advice.contains("All is well"),
+        "{advice}"
+    );
+    dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_freeze_ends_although_the_agent_is_killed_or_hangs() -> Result<()> {
+    require(&[need::ROOT]);
+    let mut dev = DevProcess::start().await?;
+    deploy_counter(&dev).await?;
+    let pid = dev
+        .instances("shop")
+        .await?
+        .iter()
+        .find_map(|one| one.pid)
+        .context("it runs")?;
+    // Enough files for a freeze that a loop can notice.
+    shell(
+        &dev,
+        "pm run shop -- sh -c 'cd /data/files; seq 5000 | xargs touch'",
+    )
+    .await?;
+
+    for signal in ["STOP", "KILL"] {
+        let line = format!(
+            "is_frozen() {{ read -r _ _ state _ </proc/{pid}/stat; [ $state = T ]; }}
+            until is_frozen; do
+                kill -CONT {agent}
+                timeout 60 \"$PROGRAM\" service backup shop >/dev/null 2>&1 &
+                while ! is_frozen && kill -0 $! 2>&-; do :; done
+                kill -STOP {agent}; kill $! 2>&- || :
+            done; kill -{signal} {agent}",
+            agent = dev.pid()?
+        );
+        shell(&dev, &line).await?;
+
+        eventually("the application continues", async || {
+            fs::read_to_string(format!("/proc/{pid}/stat"))
+                .ok()
+                .filter(|stat| stat.contains(") S "))
+        })
+        .await?;
+    }
+    dev.ended().await?;
+    dev.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn one_command_restores_a_database_and_files_together() -> Result<()> {
+    require(&[need::REDIS]);
+    let dev = DevProcess::start().await?;
+    deploy_counter(&dev).await?;
+    let write = |word| {
+        format!(
+            "echo 'set word {word}' | pm service shell shop db; pm run shop -- sh -c 'echo {word} >/data/files/word'"
+        )
+    };
+    shell(
+        &dev,
+        &format!(
+            "pm service create shop db --plugin paasmaker.service.redis; {}",
+            write("kept")
+        ),
+    )
+    .await?;
+    let made = shell(&dev, "pm service backup shop --all").await?;
+    shell(&dev, &write("later")).await?;
+
+    let command = made
+        .split('`')
+        .find(|part| part.starts_with("pm service restore"))
+        .context(made.clone())?;
+    shell(&dev, &format!("{command} --yes")).await?;
+
+    let found = shell(&dev, "echo 'get word' | pm service shell shop db; pm run shop -- cat /data/files/word; pm job list").await?;
+    ensure!(
+        found.matches("kept").count() == 2 && found.matches("restore").count() == 2,
+        "{found}"
+    );
+    dev.passed();
+    Ok(())
+}
