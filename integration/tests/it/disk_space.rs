@@ -112,19 +112,11 @@ async fn rows_and_services_can_be_deleted_on_a_full_disk() -> Result<()> {
     };
     shell("CREATE TABLE notes AS SELECT md5(a::text) FROM generate_series(1, 100000) a;").await?;
     let said = dev.pm(&["cluster", "status"]).await?.answered()?.stdout;
-    ensure!(
-        said.contains("has no proven backup yet: `pm service backup shop"),
-        "{said}"
-    );
+    ensure!(!said.contains("backup"), "{said}");
     dev.pm(&["service", "backup", "shop"]).await?.success()?;
     eventually("the backup is proven", || async {
-        (dev.pm(&["cluster", "status"])
-            .await
-            .ok()?
-            .stdout
-            .find("proven")
-            .is_none())
-        .then_some(())
+        let shown = dev.pm(&["service", "show", "shop"]).await.ok()?;
+        shown.stdout.find(", proven")
     })
     .await?;
     let before = measure(&dev).await?;

@@ -59,7 +59,7 @@ async fn add_standby(shop: &Shop) -> Result<String> {
     .await?;
 
     let after = shop.pm(&["service", "show", "shop"]).await?;
-    assert!(before.contains("If its machine is lost"), "{before}");
+    assert!(before.contains("is lost with node"), "{before}");
     assert!(
         after.contains("is in sync") && after.contains("left to apply"),
         "{after}"
