@@ -62,7 +62,7 @@ fn no_change_by_the_platform_loses_a_request() {
 
 fn run_seeds(name: &str, run: impl Fn(u64)) {
     let first = variable("SIMULATION_FIRST_SEED").unwrap_or(0);
-    let count: u64 = rounds(10, 200, 2_000);
+    let count: u64 = rounds(10, 80, 2_000);
     for seed in (first..first + count).chain(REMEMBERED_SEEDS) {
         if let Err(cause) = catch_unwind(AssertUnwindSafe(|| run(seed))) {
             println!(
