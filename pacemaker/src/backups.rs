@@ -125,9 +125,10 @@ impl Duty for BackupKeeper {
         let (due, replica) = (&pending.due, &self.one_offs.replica);
         pending.tries += 1;
         let has_ended = |state: &State| {
-            state
-                .pending_order(due.application, &due.service, due.order.order)
-                .is_none()
+            // If the note about a step of a move took long to commit, that step must not be repeated.
+            let order = state.pending_order(due.application, &due.service, due.order.order);
+            order
+                .is_none_or(|order| order.moves != due.order.moves)
                 .then_some(())
         };
         let outcome = tokio::select! {

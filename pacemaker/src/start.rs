@@ -18,8 +18,8 @@ use tokio_util::task::TaskTracker;
 
 use crate::autoscaling::Autoscaling;
 use crate::backups::{
-    Archiver, BackupKeeper, BackupSchedule, Discards, JobProgress, OldDataDeletions, Recoveries,
-    TestRestores, Upgrades,
+    Archiver, BackupSchedule, Discards, JobProgress, OldDataDeletions, Recoveries, TestRestores,
+    Upgrades,
 };
 use crate::blobs::{Blobs, CronLogs, Packages};
 use crate::certificates::{CertificateKeeper, RenewalInformation};

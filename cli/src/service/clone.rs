@@ -12,7 +12,6 @@ use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use common::api::applications::{ApplicationView, ServiceView};
 use common::api::services::{Origin, RestoreRequest};
-use common::manifest::service::FILESYSTEM;
 
 /// Arguments of `pm service clone`.
 #[derive(Debug, Args)]

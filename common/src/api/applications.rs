@@ -20,7 +20,6 @@ use crate::id::{
 use crate::instance::{Failure, GoneInstance, InstanceGoal, InstanceState};
 use crate::keep::KeptPath;
 use crate::manifest::service::FILESYSTEM;
-use crate::manifest::service::POSTGRES;
 use crate::origin::Origin;
 use crate::revision::Revision;
 use crate::rights::UserRole;

@@ -17,6 +17,7 @@ mod https;
 mod images;
 mod logs;
 mod membership;
+mod moves;
 mod notifications;
 mod pacemakers;
 mod packages;

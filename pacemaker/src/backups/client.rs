@@ -2,7 +2,7 @@
 //! the application does.
 
 use std::io;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use common::api::runs::RunEnd;

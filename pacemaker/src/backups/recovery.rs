@@ -7,7 +7,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, OnceLock};
 
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::time::Timestamp;

@@ -22,7 +22,7 @@ use pacemaker_core::services::DueBackup;
 use super::gzip::packed;
 use super::{Attempt, BackupKeeper, StoredObject};
 use crate::services::{DataBeside, ImportTarget, Swap, Transfer};
-use pacemaker_core::records::backups::{Backup, BackupLocation, BackupOrder};
+use pacemaker_core::records::backups::{Backup, BackupLocation};
 
 const MEGABYTE: u64 = 1 << 20;
 

@@ -19,7 +19,6 @@ use pacemaker_core::State;
 use pacemaker_core::command::{BackUpSet, Command, OrderBackup, RestoreSet};
 use pacemaker_core::services::BackupTask;
 
-use crate::backups::BackupKeeper;
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, raw, typed};

@@ -7,7 +7,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use common::api::settings::overrides_in_words;
 use common::application::ServiceSpec;
 use common::assignment::{ServiceCredentials, with_provider};
@@ -22,7 +21,7 @@ use serde_json::{Map, Value};
 use super::cleanup::PAUSES;
 use super::servers::ManagedService;
 use super::{PATIENCE, ProviderContext, ServiceRequest, provider};
-use crate::blobs::{AppendError, JobLogs, ShareError};
+use crate::blobs::JobLogs;
 use crate::duties::{AttemptOutcome, Duty};
 use crate::raft::{ProposeError, Proposer};
 use crate::sealing::Sealer;

@@ -3,9 +3,7 @@
 //! The old cluster went on after its backup. So the bucket may have newer backups than the state knows, and may have
 //! lost the ones that it knows.
 
-use std::process::{Command, Stdio};
-
-use common::api::applications::{ServiceView, VIEW};
+use common::api::applications::ServiceView;
 use common::api::buckets::{ADOPT, AdoptRequest, UNKNOWN, UnknownBackup};
 use common::api::services::RestoreRequest;
 use common::api::{ApplicationView, NoQuery};
@@ -15,7 +13,6 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use super::DOING;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
-use crate::output::ago;
 use crate::service::{describe_restore, follow_order, order_restore};
 use crate::suggestion::typed_application;
 

@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow};
+use futures_util::TryFutureExt as _;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use integration::{DevProcess, PmOutput, TestApp, eventually};
@@ -36,6 +37,23 @@ pub(crate) async fn serve_at(root: &Path, address: Ipv4Addr) -> Result<SocketAdd
     tokio::spawn(async move {
         while let Ok((visitor, _)) = listener.accept().await {
             let service = service.clone();
+            // A bucket that is called `versioned` responds like one that keeps versions.
+            let service = hyper::service::service_fn(
+                move |request: hyper::Request<hyper::body::Incoming>| {
+                    let version = if request.uri().path().starts_with("/versioned/") {
+                        "4"
+                    } else {
+                        "null"
+                    };
+                    hyper::service::Service::call(&service, request).map_ok(move |mut response| {
+                        response.headers_mut().insert(
+                            "x-amz-version-id",
+                            hyper::header::HeaderValue::from_static(version),
+                        );
+                        response
+                    })
+                },
+            );
             tokio::spawn(async move {
                 let server = Builder::new(TokioExecutor::new());
                 // Whoever breaks off has what he wanted.
@@ -113,7 +131,18 @@ async fn backups_in_a_bucket_are_deleted_only_if_the_cluster_gave_them_up() -> R
     assert!(typo.contains("is not a URL such as"), "{typo}");
     let refused = store(&dev, address, "wrong").await?.failure()?.stderr;
     assert!(refused.contains("SignatureDoesNotMatch"), "{refused}");
-    store(&dev, address, SECRET).await?.success()?;
+    fs::create_dir(root.join("versioned"))?;
+    for (url, keeps_versions) in [("s3://versioned", true), (address[0], false)] {
+        let output = store(&dev, [url, address[1]], SECRET)
+            .await?
+            .success()?
+            .stdout;
+        assert_eq!(
+            output.contains("lifecycle rule"),
+            keeps_versions,
+            "{output}"
+        );
+    }
     let shop = counting()?;
     deploy(&dev, &shop).await?;
     let backup = ["service", "backup", "shop", "--format", "json"];

@@ -9,7 +9,6 @@
 
 use common::api::nodes::StoredData;
 use common::id::{ApplicationId, NodeId, ServiceName, VersionNumber};
-use common::job::StepName;
 use common::protocol::ProtocolVersion;
 use serde::{Deserialize, Serialize};
 

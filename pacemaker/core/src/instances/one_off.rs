@@ -6,7 +6,6 @@ use common::application::{Program, ServiceSpec};
 use common::assignment::{AssignedInstance, PackageReference};
 use common::id::{ApplicationId, InstanceId, InstanceTypeName, NodeId};
 use common::instance::{InstanceGoal, InstanceState};
-use common::node::Role;
 use common::replication::CREDENTIAL;
 use common::secret::Hidden;
 

@@ -11,7 +11,7 @@ use common::manifest::service::FILESYSTEM;
 use serde::{Deserialize, Serialize};
 
 use super::backups::DueBackup;
-use crate::instances::{Level, is_type_settled, stands};
+use crate::instances::is_type_settled;
 use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::applications::{Application, VersionGoal};
 use crate::records::backups::OrderStage;

@@ -6,7 +6,7 @@ use common::application::{ServiceSpec, VersionSpec};
 use common::assignment::{ServiceCredentials, service_credentials, with_provider};
 use common::id::{ApplicationId, Generation, InstanceId, NodeId, PluginName, ServiceName};
 use common::instance::InstanceState;
-use common::job::{JobState, StepName};
+use common::job::JobState;
 use common::manifest::runtime::LATEST;
 use common::manifest::service::{FILESYSTEM, POSTGRES};
 use common::node::Role;
