@@ -354,7 +354,7 @@ pub struct ServiceView {
     /// The copies of its data: the current ones, and then the others in the order in which a recovery prefers them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub copies: Vec<DataCopy>,
-    /// What the loss of its machine would cost, and the commands that help.
+    /// The cost of losing its machine, and the commands that help.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub risk: Option<String>,
     /// The job that is working on its data.

@@ -173,7 +173,7 @@ impl TestRestore {
     }
 }
 
-/// How the files of a backup were read.
+/// The consistency of the files in a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FileConsistency {

@@ -17,7 +17,7 @@ pub struct DataCopy {
     /// The time of its data; omitted if it is current.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Timestamp>,
-    /// Where it is, such as `on node 2` or `in the bucket`.
+    /// Its location, such as `on node 2` or `in the bucket`.
     pub location: String,
     /// The nodes that have it. It survives the loss of all but one of them. Empty if it is outside the cluster.
     pub nodes: Vec<NodeId>,

@@ -288,7 +288,7 @@ pub struct BackupView {
     /// Its name, if it is a restored copy next to the live data. Restoring it makes it live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<CopyView>,
-    /// How its files were read, for a directory.
+    /// The consistency of its files, for a directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consistency: Option<FileConsistency>,
     /// The set that it belongs to.

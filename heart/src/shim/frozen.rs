@@ -36,7 +36,7 @@ pub(crate) struct FrozenProcesses {
 }
 
 impl FrozenProcesses {
-    /// Returns when no process of these runs can write any more. Blocks.
+    /// Blocks until all processes of these runs have stopped.
     pub(crate) fn stop(runs: &[ProcessRecord], pm: &Path, deadline: Instant) -> io::Result<Self> {
         let guard = Command::new(pm)
             .args(["shim", GUARD])

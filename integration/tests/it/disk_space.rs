@@ -111,8 +111,8 @@ async fn rows_and_services_can_be_deleted_on_a_full_disk() -> Result<()> {
         anyhow::Ok(output.success()?.stdout)
     };
     shell("CREATE TABLE notes AS SELECT md5(a::text) FROM generate_series(1, 100000) a;").await?;
-    let said = dev.pm(&["cluster", "status"]).await?.answered()?.stdout;
-    ensure!(!said.contains("backup"), "{said}");
+    let status = dev.pm(&["cluster", "status"]).await?.answered()?.stdout;
+    ensure!(!status.contains("backup"), "{status}");
     dev.pm(&["service", "backup", "shop"]).await?.success()?;
     eventually("the backup is proven", || async {
         let shown = dev.pm(&["service", "show", "shop"]).await.ok()?;

@@ -88,7 +88,7 @@ pub(super) async fn prepare(
     Ok(lacks)
 }
 
-/// What is missing of a service that has no newer copy than `before`.
+/// Describes the data that is left out if a service has no newer copy than `before`.
 fn lack(name: &str, service: &ServiceView, before: Option<&ServiceView>) -> Option<String> {
     // Clusters of protocol version 3 do not list copies.
     let newest = |one: &ServiceView| {

@@ -1,6 +1,6 @@
 //! Each kind of application goes through each event that concerns its data, on servers that `pm up` has set up.
 //!
-//! Where a message names the next command, the test runs that one.
+//! The test runs the commands that the messages suggest.
 
 mod rows;
 

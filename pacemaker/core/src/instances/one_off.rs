@@ -14,7 +14,7 @@ use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Rejection, RejectionCode, reject};
 use crate::state::State;
 
-/// What the client of a service is started for, which decides where it runs.
+/// The purpose of a service's client, which decides where it runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientPurpose {
     /// A user's command, which sees the services as the application does.

@@ -78,7 +78,7 @@ pub struct Backup {
     /// Its name, if it is a restored copy next to the live data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<ServiceName>,
-    /// How it was made.
+    /// The time and consistency of its data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reading: Option<Box<BackupReading>>,
     /// The set that it belongs to.
@@ -96,7 +96,7 @@ pub struct BackupReading {
 }
 
 impl Backup {
-    /// How its files were read, if it has files.
+    /// The consistency of its files, if it has any.
     #[must_use]
     pub fn consistency(&self) -> Option<&FileConsistency> {
         self.reading.as_ref()?.consistency.as_ref()
@@ -204,7 +204,7 @@ pub struct BackupOrder {
     /// The set that it makes or restores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set: Option<BackupSet>,
-    /// How far a restore or a move is; none while it copies.
+    /// The stage of a restore or a move; none while it copies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage: Option<OrderStage>,
 }
@@ -285,7 +285,7 @@ pub struct UnknownObject {
     pub at: Timestamp,
 }
 
-/// What an application remembers of its sets of backups.
+/// The record of an application's last set of backups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastSet {
     /// The highest number of a set.

@@ -33,7 +33,7 @@ pub struct NoteBackup {
     /// The size of the service's data at that time, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_size: Option<u64>,
-    /// How a new backup was made.
+    /// The time and consistency of a new backup's data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reading: Option<BackupReading>,
 }

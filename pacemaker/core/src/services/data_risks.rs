@@ -1,4 +1,4 @@
-//! What the loss of a machine would cost each service, and the commands that help.
+//! The cost of losing a machine for each service, and the commands that help.
 
 use std::collections::BTreeMap;
 
