@@ -23,7 +23,9 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use crate::error::Error;
-use crate::tls::{Expect, NodeIdentity, NodeKey, Roots, ServerVerifier, Tls, TlsError};
+use crate::tls::{
+    Expect, NodeIdentity, NodeKey, Roots, ServerVerifier, Tls, TlsError, verify_signatures,
+};
 use crate::tls::{client_config, pem_of};
 use crate::transport::{Transport, read_json};
 
@@ -235,27 +237,5 @@ impl ServerCertVerifier for FingerprintVerifier {
         verifier.verify_server_cert(end_entity, intermediates, name, ocsp, now)
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, RustlsError> {
-        let algorithms = crate::tls::algorithms();
-        rustls::crypto::verify_tls12_signature(message, certificate, signed, &algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, RustlsError> {
-        let algorithms = crate::tls::algorithms();
-        rustls::crypto::verify_tls13_signature(message, certificate, signed, &algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        crate::tls::algorithms().supported_schemes()
-    }
+    verify_signatures!();
 }

@@ -48,7 +48,9 @@ pub use crate::tls::error::TlsError;
 pub use crate::tls::identity::NodeIdentity;
 pub use crate::tls::key::NodeKey;
 use crate::tls::verify::ClientVerifier;
-pub(crate) use crate::tls::verify::{PublicVerifier, Roots, ServerVerifier, algorithms};
+pub(crate) use crate::tls::verify::{
+    PublicVerifier, Roots, ServerVerifier, algorithms, verify_signatures,
+};
 
 /// The only protocol inside TLS connections.
 const PROTOCOL: &[u8] = b"http/1.1";
