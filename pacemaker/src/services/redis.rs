@@ -9,10 +9,6 @@ use std::io::{self, BufReader};
 
 use async_trait::async_trait;
 use common::manifest::service;
-use redis::aio::MultiplexedConnection;
-use redis::{
-    Client, ConnectionAddr, IntoConnectionInfo as _, RedisConnectionInfo, RedisError, cmd,
-};
 use serde_json::{Map, Value, json};
 
 use self::wire::Wire;
@@ -43,39 +39,26 @@ impl Provider for Redis {
     }
 
     async fn make(&self, order: ServiceRequest) -> Made {
-        let account = Account::of(&order)?;
-        let mut connection = connect(&order).await?;
-        if order.is_own {
-            // Old clients also know this account, which may have several passwords.
+        let is_own = order.is_own;
+        waiting(order, move |wire, account| {
             let password = format!(">{}", account.password.reveal());
-            let mut add = cmd("ACL");
-            add.arg("SETUSER").arg(DEFAULT).arg(password);
-            ask::<()>(&mut connection, &add).await?;
-            keep(&mut connection).await?;
-            return Ok(credentials(&account, true));
-        }
-        let (name, password) = (&account.name, account.password.reveal());
-        let mut make = cmd("ACL");
-        make.arg("SETUSER")
-            .arg(&account.login)
-            .arg("reset")
-            .arg("on");
-        make.arg(format!(">{password}"))
-            .arg(format!("~{name}:*"))
-            .arg(format!("&{name}:*"));
-        ask::<()>(&mut connection, make.arg(&RIGHTS)).await?;
-        keep(&mut connection).await?;
-        Ok(credentials(&account, false))
+            if is_own {
+                // Old clients also know this account, which may have several passwords.
+                change_accounts(wire, &["SETUSER", DEFAULT, &password])?;
+            } else {
+                let [keys, channels] = ['~', '&'].map(|sign| format!("{sign}{}:*", account.name));
+                let user = ["SETUSER", &account.login, "reset", "on", &password];
+                change_accounts(wire, &[&user[..], &[&keys, &channels], &RIGHTS].concat())?;
+            }
+            Ok(credentials(account, is_own))
+        })
+        .await
     }
 
     async fn remove(&self, order: ServiceRequest) -> io::Result<()> {
-        let account = Account::of(&order)?;
-        let mut connection = connect(&order).await?;
-        let logins = account.logins();
-        ask::<()>(&mut connection, cmd("ACL").arg("DELUSER").arg(&logins)).await?;
-        keep(&mut connection).await?;
         let prefix = prefix(&order)?;
         waiting(order, move |wire, account| {
+            delete_accounts(wire, account.logins())?;
             transfer::empty(wire, &prefix)?;
             transfer::empty(wire, &beside::prefix(account))
         })
@@ -83,19 +66,16 @@ impl Provider for Redis {
     }
 
     async fn retire(&self, order: ServiceRequest) -> io::Result<()> {
-        let account = Account::of(&order)?;
-        let mut connection = connect(&order).await?;
-        let mut end = cmd("ACL");
-        if order.is_own {
-            let kept = [order.administrators_password()?, account.password.clone()];
-            let kept = kept.map(|password| format!(">{}", password.reveal()));
-            end.arg("SETUSER").arg(DEFAULT).arg("resetpass").arg(&kept);
-        } else {
-            let former: Vec<String> = account.former().collect();
-            end.arg("DELUSER").arg(&former);
-        }
-        ask::<()>(&mut connection, &end).await?;
-        keep(&mut connection).await
+        let (is_own, administrator) = (order.is_own, order.administrators_password()?);
+        waiting(order, move |wire, account| {
+            if !is_own {
+                return delete_accounts(wire, account.former());
+            }
+            let [first, second] =
+                [&administrator, &account.password].map(|one| format!(">{}", one.reveal()));
+            change_accounts(wire, &["SETUSER", DEFAULT, "resetpass", &first, &second])
+        })
+        .await
     }
 
     async fn export(&self, order: ServiceRequest, data: Option<DataBeside>) -> io::Result<Content> {
@@ -155,9 +135,13 @@ impl Provider for Redis {
     }
 
     async fn check(&self, order: ServiceRequest) -> Checked {
-        let mut connection = connect(&order).await?;
-        keep(&mut connection).await?;
-        let told: String = ask(&mut connection, cmd("INFO").arg("server")).await?;
+        let offer = order.offer()?.clone();
+        let checking = spawn_blocking(move || {
+            let mut wire = wire(&order)?;
+            save_accounts(&mut wire)?;
+            wire.info(b"server")
+        });
+        let told = greeted(&offer, checking).await???;
         let mut lines = told.lines();
         let version = lines.find_map(|line| line.strip_prefix("redis_version:"));
         Ok(format!("Redis {}", version.unwrap_or_default()))
@@ -178,10 +162,10 @@ fn wire(order: &ServiceRequest) -> io::Result<Wire> {
 }
 
 /// Talks to the server on a thread that may block.
-async fn waiting(
+async fn waiting<T: Send + 'static>(
     order: ServiceRequest,
-    talk: impl FnOnce(&mut Wire, &Account) -> io::Result<()> + Send + 'static,
-) -> io::Result<()> {
+    talk: impl FnOnce(&mut Wire, &Account) -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
     let talking = spawn_blocking(move || {
         let account = Account::of(&order)?;
         talk(&mut wire(&order)?, &account)
@@ -199,40 +183,28 @@ fn has_values_checked(wire: &mut Wire) -> io::Result<()> {
     })
 }
 
-/// Makes the server store its accounts for its next start.
-async fn keep(connection: &mut MultiplexedConnection) -> io::Result<()> {
-    if ask::<()>(connection, cmd("ACL").arg("SAVE")).await.is_ok() {
-        return Ok(());
+/// Sends an `ACL` command, and stores its result.
+fn change_accounts(wire: &mut Wire, arguments: &[&str]) -> io::Result<()> {
+    let command = ["ACL"].iter().chain(arguments).map(|word| word.as_bytes());
+    wire.ask(&command.collect::<Vec<_>>())?;
+    save_accounts(wire)
+}
+
+fn delete_accounts(wire: &mut Wire, logins: impl IntoIterator<Item = String>) -> io::Result<()> {
+    for login in logins {
+        wire.ask(&[b"ACL", b"DELUSER", login.as_bytes()])?;
     }
-    ask::<()>(connection, cmd("CONFIG").arg("REWRITE")).await.map_err(|error| {
+    save_accounts(wire)
+}
+
+/// Makes the server store its accounts for its next start.
+fn save_accounts(wire: &mut Wire) -> io::Result<()> {
+    let saved = wire.ask(&[b"ACL", b"SAVE"]);
+    saved.or_else(|_| wire.ask(&[b"CONFIG", b"REWRITE"])).map_err(|error| {
         io::Error::other(format!(
             "the server would lose its accounts at its next start ({error}): start it with an `aclfile`, or with a configuration file that it can write"
         ))
     })
-}
-
-async fn connect(order: &ServiceRequest) -> io::Result<MultiplexedConnection> {
-    let offer = order.offer()?;
-    let login = RedisConnectionInfo::default()
-        .set_username(&offer.username)
-        .set_password(order.administrators_password()?.reveal());
-    let address = ConnectionAddr::Tcp(offer.hostname.clone(), offer.port);
-    let info = address
-        .into_connection_info()
-        .map_err(|error| said(&error))?;
-    let client = Client::open(info.set_redis_settings(login)).map_err(|error| said(&error))?;
-    let connected = greeted(offer, client.get_multiplexed_async_connection()).await?;
-    connected.map_err(|error| said(&error))
-}
-
-async fn ask<T: redis::FromRedisValue>(
-    connection: &mut MultiplexedConnection,
-    command: &redis::Cmd,
-) -> io::Result<T> {
-    command
-        .query_async(connection)
-        .await
-        .map_err(|error| said(&error))
 }
 
 /// The credentials for an application: with the prefix of its keys, unless the whole server belongs to it.
@@ -259,12 +231,4 @@ fn credentials(account: &Account, is_own: bool) -> Map<String, Value> {
         credentials.insert("prefix".to_owned(), format!("{name}:").into());
     }
     credentials
-}
-
-fn said(error: &RedisError) -> io::Error {
-    let words = match error.detail() {
-        Some(detail) => detail.to_owned(),
-        None => host::error_chain(error),
-    };
-    io::Error::other(words)
 }

@@ -1,4 +1,4 @@
-//! The parts of Redis' protocol that copying keys needs. Values are copied in pieces, however large they are.
+//! The parts of Redis' protocol that managing accounts and copying keys need. Values are copied in pieces, however large they are.
 
 use std::io::{self, BufRead, BufReader, BufWriter, Read as _, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
@@ -53,7 +53,7 @@ impl Wire {
     }
 
     /// One section of the server's `INFO`.
-    fn info(&mut self, subject: &[u8]) -> io::Result<String> {
+    pub(super) fn info(&mut self, subject: &[u8]) -> io::Result<String> {
         self.send(&[b"INFO", subject])?;
         self.writer.flush()?;
         let told = read_word(&mut self.reader, LINE_MAX_BYTES)?;
