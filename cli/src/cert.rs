@@ -79,7 +79,6 @@ pub(crate) struct AuthorityArguments {
 pub(crate) const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
 pub(crate) async fn run(connection: &Connection, verb: &CertVerb) -> Result<(), CommandError> {
-    let client = &connection.client;
     match verb {
         CertVerb::List => {
             let view = view(connection).await?;
@@ -94,10 +93,8 @@ pub(crate) async fn run(connection: &Connection, verb: &CertVerb) -> Result<(), 
                 key: Secret::new(key.as_deref().map_or_else(|| Ok(text.clone()), read)?),
                 chain: text,
             };
-            let once = idempotency_key()?;
-            let added = client.change(&ADD, (), &new, Some(&once)).await;
             let doing = format!("use the certificate in {}", chain.display());
-            let added = added.map_err(connection.failed(doing))?;
+            let added = connection.change(&ADD, (), &new, &doing).await?;
             connection.output.result(&added, |added| {
                 format!(
                     "Routers use it for {}. It {}: add the next one before then.",
@@ -107,12 +104,14 @@ pub(crate) async fn run(connection: &Connection, verb: &CertVerb) -> Result<(), 
             })
         }
         CertVerb::Remove { hostname } => {
-            let once = idempotency_key()?;
-            let removed = client
-                .change(&REMOVE, hostname.clone(), &(), Some(&once))
-                .await;
-            removed
-                .map_err(connection.failed(format!("remove the certificate of `{hostname}`")))?;
+            connection
+                .change(
+                    &REMOVE,
+                    hostname.clone(),
+                    &(),
+                    &format!("remove the certificate of `{hostname}`"),
+                )
+                .await?;
             let nothing = serde_json::json!({});
             connection.output.result(&nothing, |_| {
                 format!("Removed the certificate of `{hostname}`.")
@@ -122,8 +121,7 @@ pub(crate) async fn run(connection: &Connection, verb: &CertVerb) -> Result<(), 
 }
 
 async fn view(connection: &Connection) -> Result<CertificatesView, CommandError> {
-    let view = connection.client.get(&LIST, (), &NoQuery {}).await;
-    view.map_err(connection.failed("list the certificates"))
+    connection.get(&LIST, (), "list the certificates").await
 }
 
 fn root(connection: &Connection, view: &CertificatesView) -> Result<(), CommandError> {
@@ -179,11 +177,9 @@ async fn set_authority(
         }
     };
     let request = AuthorityRequest { authority };
-    let once = idempotency_key()?;
-    let set = connection
-        .client
-        .change(&SET_AUTHORITY, (), &request, Some(&once));
-    set.await.map_err(connection.failed(doing))?;
+    connection
+        .change(&SET_AUTHORITY, (), &request, &doing)
+        .await?;
     let nothing = serde_json::json!({});
     connection.output.result(&nothing, |_| words.to_owned())
 }

@@ -142,10 +142,13 @@ async fn token(connection: &Connection, arguments: &TokenArguments) -> Result<()
 
 async fn remove(connection: &Connection, node: NodeId) -> Result<(), CommandError> {
     connection
-        .client
-        .change(&REMOVE_MEMBER, node, &(), Some(&idempotency_key()?))
+        .change(
+            &REMOVE_MEMBER,
+            node,
+            &(),
+            &format!("take pacemaker {node} out of the group"),
+        )
         .await
-        .map_err(connection.failed(format!("take pacemaker {node} out of the group")))
         .map_err(|error| {
             if error.code == "member_not_found" {
                 error.next("`pm cluster status` shows the pacemakers of the group")

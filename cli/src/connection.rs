@@ -4,10 +4,12 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use agent::random_text;
-use common::api::ApplicationView;
+use common::api::{ApplicationView, Endpoint, Form, Json, Names, NoQuery};
 use common::id::{ApplicationId, ApplicationName, NodeId, WorkspaceStub};
-use pacemaker_client::Client;
 use pacemaker_client::tls::Tls;
+use pacemaker_client::{Client, ResponseForm};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::access::{Access, GlobalArguments};
 use crate::error::{CommandError, code};
@@ -108,6 +110,34 @@ impl Connection {
     ) -> impl FnOnce(pacemaker_client::Error) -> CommandError {
         let doing = doing.into();
         move |error| CommandError::api(doing, &self.url, &error)
+    }
+
+    /// Reads a resource. `doing` completes "could not …" in the error.
+    pub(crate) async fn get<P: Names + Send, A: DeserializeOwned>(
+        &self,
+        endpoint: &Endpoint<P, NoQuery, (), Json<A>>,
+        names: P,
+        doing: &str,
+    ) -> Result<A, CommandError> {
+        let response = self.client.get(endpoint, names, &NoQuery {}).await;
+        response.map_err(self.failed(doing))
+    }
+
+    /// Makes a change once, even if the request has to be repeated.
+    pub(crate) async fn change<
+        P: Names + Send,
+        B: Form<Value: Serialize + Sync>,
+        A: ResponseForm,
+    >(
+        &self,
+        endpoint: &Endpoint<P, NoQuery, B, A>,
+        names: P,
+        body: &B::Value,
+        doing: &str,
+    ) -> Result<A::Value, CommandError> {
+        let key = idempotency_key()?;
+        let response = self.client.change(endpoint, names, body, Some(&key)).await;
+        response.map_err(self.failed(doing))
     }
 
     /// Fails if the workspace does not exist, because a misspelled one looks like an empty one.

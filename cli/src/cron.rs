@@ -72,10 +72,8 @@ async fn suspend(connection: &Connection, target: &CronTarget) -> Result<(), Com
     let request = CronRequest { cron: name.clone() };
     let doing = format!("suspend cron `{name}` of `{application}`");
     connection
-        .client
-        .change(&SUSPEND, view.id, &request, Some(&idempotency_key()?))
+        .change(&SUSPEND, view.id, &request, &doing)
         .await
-        .map_err(connection.failed(doing))
         .map_err(|error| point_to_list(error, &view))?;
     let result = serde_json::json!({ "cron": name, "suspended": true });
     connection.output.result(&result, |_| {
@@ -91,10 +89,8 @@ async fn resume(connection: &Connection, target: &CronTarget) -> Result<(), Comm
     let request = CronRequest { cron: name.clone() };
     let doing = format!("resume cron `{name}` of `{application}`");
     connection
-        .client
-        .change(&RESUME, view.id, &request, Some(&idempotency_key()?))
+        .change(&RESUME, view.id, &request, &doing)
         .await
-        .map_err(connection.failed(doing))
         .map_err(|error| point_to_list(error, &view))?;
     let result = serde_json::json!({ "cron": name, "suspended": false });
     connection.output.result(&result, |_| {

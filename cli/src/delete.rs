@@ -59,10 +59,8 @@ pub(crate) async fn run(
         &DELETE
     };
     let started = connection
-        .client
-        .change(endpoint, application.id, &(), Some(&idempotency_key()?))
-        .await
-        .map_err(connection.failed(doing.clone()))?;
+        .change(endpoint, application.id, &(), &doing)
+        .await?;
     finish(connection, &started, &doing, *detach).await?;
     let job = connection.client.job(started.job).await;
     // The job says whether there was a backup: pacemakers of earlier releases make none.
@@ -105,9 +103,7 @@ async fn unset_all(
         application: name.clone(),
         changes: changes.collect(),
     };
-    let key = idempotency_key()?;
-    let changed = client.change(&CHANGE, (), &request, Some(&key)).await;
-    changed.map_err(connection.failed(doing))?;
+    connection.change(&CHANGE, (), &request, &doing).await?;
     let left = client.applications(Some(&application.workspace), Some(name.as_str()));
     Ok(left.await.map_err(connection.failed(doing))?.is_empty())
 }

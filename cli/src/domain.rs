@@ -81,13 +81,10 @@ pub(crate) async fn run(connection: &Connection, verb: &DomainVerb) -> Result<()
             domain,
         } => {
             let view = connection.application(application).await?;
-            let key = idempotency_key()?;
             let target = (view.id, domain.clone());
-            let removed = connection
-                .client
-                .change(&REMOVE, target, &(), Some(&key))
-                .await;
-            removed.map_err(connection.failed(format!("remove `{domain}`")))?;
+            connection
+                .change(&REMOVE, target, &(), &format!("remove `{domain}`"))
+                .await?;
             let nothing = serde_json::json!({});
             connection.output.result(&nothing, |_| {
                 format!("Removed `{domain}` from `{application}`.")
@@ -98,9 +95,13 @@ pub(crate) async fn run(connection: &Connection, verb: &DomainVerb) -> Result<()
 
 async fn list(connection: &Connection, application: &ApplicationName) -> Result<(), CommandError> {
     let view = connection.application(application).await?;
-    let domains = connection.client.get(&LIST, view.id, &NoQuery {}).await;
-    let domains =
-        domains.map_err(connection.failed(format!("list the domains of `{application}`")))?;
+    let domains = connection
+        .get(
+            &LIST,
+            view.id,
+            &format!("list the domains of `{application}`"),
+        )
+        .await?;
     connection
         .output
         .result(&domains, |domains| in_words(domains))
@@ -132,13 +133,10 @@ async fn add(
     wanted: AddDomain,
 ) -> Result<(), CommandError> {
     let view = connection.application(application).await?;
-    let key = idempotency_key()?;
     let target = (view.id, domain.clone());
-    let added = connection
-        .client
-        .change(&ADD, target, &wanted, Some(&key))
-        .await;
-    added.map_err(connection.failed(format!("add `{domain}`")))?;
+    connection
+        .change(&ADD, target, &wanted, &format!("add `{domain}`"))
+        .await?;
     // The domain is kept, wherever it leads now.
     let checked = check(connection, application, domain).await;
     let checked = checked.unwrap_or_else(|_| DomainChecked {

@@ -181,13 +181,8 @@ async fn change(
         application: application.clone(),
         changes,
     };
-    let ask = async || {
-        let key = idempotency_key()?;
-        let asked = connection.client.change(&CHANGE, (), &request, Some(&key));
-        Ok(asked.await)
-    };
-    let asked = in_turn(connection, application, ask).await?;
-    let changed = asked.map_err(connection.failed(doing.clone()))?;
+    let send = async || connection.change(&CHANGE, (), &request, &doing).await;
+    let changed = in_turn(connection, application, send).await?;
     let mut place = typed_in(application.as_str(), &connection.workspace);
     if let Some(instance_type) = &target.instance_type {
         place = format!("{place} --type {instance_type}");

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
-use crate::output::{took, word};
+use crate::output::word;
 use crate::suggestion::typed_application;
 
 /// How long to keep trying while the cluster does not respond. A pacemaker that restarts needs seconds.
@@ -230,7 +230,7 @@ pub(crate) fn step_line(kind: JobKind, step: &Step) -> String {
         JobState::Waiting => "-",
     };
     let took = match (step.started, step.ended) {
-        (Some(started), Some(ended)) => took(ended.since(started)),
+        (Some(started), Some(ended)) => ended.since(started).rounded(),
         (Some(_) | None, _) => String::new(),
     };
     format!("  {:<10} {mark:<8}{took}", step_word(kind, step.name))

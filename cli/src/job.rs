@@ -184,7 +184,7 @@ fn row(job: &Job, names: &BTreeMap<ApplicationId, (String, String)>) -> Vec<Stri
 fn took(job: &Job) -> String {
     job.finished.map_or_else(
         || "-".to_owned(),
-        |finished| output::took(finished.since(job.created)),
+        |finished| finished.since(job.created).rounded(),
     )
 }
 
@@ -225,10 +225,8 @@ fn detail(view: &JobView) -> String {
 
 async fn abort(connection: &Connection, job: JobId) -> Result<(), CommandError> {
     connection
-        .client
-        .change(&ABORT, job, &(), Some(&idempotency_key()?))
-        .await
-        .map_err(connection.failed(format!("abort job {job}")))?;
+        .change(&ABORT, job, &(), &format!("abort job {job}"))
+        .await?;
     connection
         .output
         .result(&serde_json::json!({ "job": job, "aborted": true }), |_| {

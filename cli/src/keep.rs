@@ -8,6 +8,7 @@ use common::api::{ApplicationView, InstanceView, VersionView};
 use common::id::ApplicationName;
 use common::keep::{self, COST};
 use common::manifest::Notice;
+use common::size::ByteSize;
 use host::printable;
 use serde_json::json;
 
@@ -73,13 +74,8 @@ async fn change(
         paths: arguments.paths.clone(),
         remove: arguments.remove,
     };
-    let ask = async || {
-        let key = idempotency_key()?;
-        let client = &connection.client;
-        Ok(client.change(&CHANGE, view.id, &request, Some(&key)).await)
-    };
-    let asked = in_turn(connection, &arguments.application, ask).await?;
-    let changed = asked.map_err(connection.failed(doing.clone()))?;
+    let send = async || connection.change(&CHANGE, view.id, &request, &doing).await;
+    let changed = in_turn(connection, &arguments.application, send).await?;
     if view.keep.is_empty() && !arguments.remove {
         let line = format!("notice: from now on, {COST}");
         connection.progress.line(&line);
@@ -198,7 +194,7 @@ fn written(view: &ApplicationView, version: &VersionView) -> Option<Written> {
         }
     }
     let each = sizes.iter().map(|(path, bytes)| {
-        let size = heart::sandbox::in_words(*bytes);
+        let size = ByteSize(*bytes);
         format!("{size} to `{path}`")
     });
     let paths = sizes.keys().map(|path| match path.strip_prefix('-') {

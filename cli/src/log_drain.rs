@@ -5,6 +5,7 @@ use common::api::NoQuery;
 use common::api::log_drains::{ADD, LIST, LogDrainView, NewLogDrain, REMOVE};
 use common::id::{ApplicationName, LogDrainId};
 use common::secret::Secret;
+use common::size::ByteSize;
 use host::printable;
 use serde_json::json;
 
@@ -12,7 +13,6 @@ use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
 use crate::login::Secrets;
 use crate::output::{ago, table};
-use crate::progress::bytes;
 use crate::suggestion::typed_application;
 
 #[derive(Debug, Subcommand)]
@@ -45,7 +45,7 @@ pub(crate) enum LogDrainVerb {
 }
 
 pub(crate) async fn run(connection: &Connection, verb: &LogDrainVerb) -> Result<(), CommandError> {
-    let (client, output) = (&connection.client, connection.output);
+    let output = connection.output;
     let (LogDrainVerb::Add { application, .. }
     | LogDrainVerb::List { application }
     | LogDrainVerb::Remove { application, .. }) = verb;
@@ -54,22 +54,23 @@ pub(crate) async fn run(connection: &Connection, verb: &LogDrainVerb) -> Result<
     match verb {
         LogDrainVerb::Add { receiver, .. } => {
             let url = read_url(receiver.as_deref())?;
-            let (request, key) = (NewLogDrain { url }, idempotency_key()?);
-            let added = client.change(&ADD, view.id, &request, Some(&key)).await;
-            let id = added.map_err(connection.failed(ADD.action))?;
+            let request = NewLogDrain { url };
+            let id = connection
+                .change(&ADD, view.id, &request, &ADD.action)
+                .await?;
             output.result(&json!({ "id": id }), |_| {
                 format!("Added drain {id}. `pm log-drain list {typed}` shows whether lines arrive.")
             })
         }
         LogDrainVerb::List { .. } => {
-            let listed = client.get(&LIST, view.id, &NoQuery {}).await;
-            let drains = listed.map_err(connection.failed(LIST.action))?;
+            let drains = connection.get(&LIST, view.id, &LIST.action).await?;
             output.result(&drains, |drains| human(drains, &typed))
         }
         LogDrainVerb::Remove { drain, .. } => {
-            let (target, key) = ((view.id, LogDrainId(*drain)), idempotency_key()?);
-            let removed = client.change(&REMOVE, target, &(), Some(&key)).await;
-            removed.map_err(connection.failed(REMOVE.action))?;
+            let target = (view.id, LogDrainId(*drain));
+            connection
+                .change(&REMOVE, target, &(), &REMOVE.action)
+                .await?;
             output.result(&json!({ "removed": drain }), |_| {
                 format!("Removed drain {drain}.")
             })
@@ -100,8 +101,8 @@ fn human(drains: &[LogDrainView], typed: &str) -> String {
             drain.receiver.clone(),
             drain.by.clone().unwrap_or_default(),
             drain.status.sent_lines.to_string(),
-            bytes(drain.status.waiting_bytes),
-            bytes(drain.status.lost_bytes),
+            ByteSize(drain.status.waiting_bytes).to_string(),
+            ByteSize(drain.status.lost_bytes),
         ]
     });
     let header = [

@@ -12,6 +12,7 @@ use common::id::NodeId;
 use common::image::Ability;
 use common::manifest::runtime::IMAGE;
 use common::node::Node;
+use common::size::ByteSize;
 
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandError;
@@ -63,9 +64,6 @@ pub(crate) enum NodeVerb {
     },
 }
 
-/// The unit in which memory is shown, in bytes.
-const MEGABYTE: u64 = 1_000_000;
-
 pub(crate) async fn run(connection: &Connection, verb: &NodeVerb) -> Result<(), CommandError> {
     match verb {
         NodeVerb::List => list(connection).await,
@@ -86,11 +84,7 @@ pub(crate) async fn run(connection: &Connection, verb: &NodeVerb) -> Result<(), 
 }
 
 async fn list(connection: &Connection) -> Result<(), CommandError> {
-    let nodes = connection
-        .client
-        .get(&LIST, (), &NoQuery {})
-        .await
-        .map_err(connection.failed("list the nodes"))?;
+    let nodes = connection.get(&LIST, (), "list the nodes").await?;
     connection.output.result(&nodes, |nodes| {
         table(
             &["NODE", "NAME", "STATE", "ROLES", "ZONE", "RELEASE", "API"],
@@ -128,10 +122,8 @@ fn point_to_list(error: CommandError) -> CommandError {
 
 async fn undrain(connection: &Connection, node: NodeId) -> Result<(), CommandError> {
     connection
-        .client
-        .change(&UNDRAIN, node, &(), Some(&idempotency_key()?))
+        .change(&UNDRAIN, node, &(), &format!("undrain node {node}"))
         .await
-        .map_err(connection.failed(format!("undrain node {node}")))
         .map_err(point_to_list)?;
     connection
         .output
@@ -259,7 +251,7 @@ fn detail(view: &NodeView) -> String {
         line("release", release.to_string());
     }
     if let Some(silent_for) = view.silent_for {
-        line("last report", format!("{} ms ago", silent_for.0));
+        line("last report", format!("{}ms ago", silent_for.0));
     }
     if let Some(expires) = view.certificate_expires {
         line("certificate", in_future(expires));
@@ -268,9 +260,9 @@ fn detail(view: &NodeView) -> String {
         line(
             "memory",
             format!(
-                "{} of {} MB free",
-                load.memory_available / MEGABYTE,
-                load.memory_total / MEGABYTE
+                "{} of {} free",
+                ByteSize(load.memory_available),
+                ByteSize(load.memory_total)
             ),
         );
         #[expect(clippy::cast_precision_loss, reason = "for people")]
@@ -279,10 +271,7 @@ fn detail(view: &NodeView) -> String {
             "cpu",
             format!("load {load_average:.2} on {} cores", load.cpus),
         );
-        line(
-            "disk",
-            format!("{} MB free", load.disk_available / MEGABYTE),
-        );
+        line("disk", format!("{} free", ByteSize(load.disk_available)));
     }
     if let Some(isolation) = &view.isolation {
         line("isolation", isolation_in_words(isolation));

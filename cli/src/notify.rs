@@ -113,11 +113,9 @@ pub(crate) async fn run(connection: &Connection, verb: &NotifyVerb) -> Result<()
             })
         }
         NotifyVerb::Remove { channel } => {
-            let key = idempotency_key()?;
-            let removed = client
-                .change(&REMOVE, ChannelId(*channel), &(), Some(&key))
-                .await;
-            removed.map_err(connection.failed(REMOVE.action))?;
+            connection
+                .change(&REMOVE, ChannelId(*channel), &(), &REMOVE.action)
+                .await?;
             output.result(&json!({ "removed": channel }), |_| {
                 format!("Removed channel {channel}.")
             })
@@ -184,12 +182,9 @@ async fn set_mail_server(
         user: arguments.user.clone(),
         password: arguments.user.as_ref().map(ask).transpose()?,
     };
-    let key = idempotency_key()?;
-    let set = connection
-        .client
-        .change(&SET_MAIL_SERVER, (), &request, Some(&key))
-        .await;
-    set.map_err(connection.failed(doing))?;
+    connection
+        .change(&SET_MAIL_SERVER, (), &request, &doing)
+        .await?;
     connection
         .output
         .result(&json!({ "url": request.url }), |_| {
@@ -199,16 +194,14 @@ async fn set_mail_server(
 
 async fn set_heartbeat(connection: &Connection, url: Option<Secret>) -> Result<(), CommandError> {
     let is_on = url.is_some();
-    let set = connection
-        .client
+    connection
         .change(
             &SET_HEARTBEAT,
             (),
             &HeartbeatRequest { url },
-            Some(&idempotency_key()?),
+            &SET_HEARTBEAT.action,
         )
-        .await;
-    set.map_err(connection.failed(SET_HEARTBEAT.action))?;
+        .await?;
     let text = if is_on {
         "The monitor has responded. The cluster calls it every minute: let it alert you after three minutes of silence."
     } else {

@@ -79,8 +79,7 @@ pub(crate) async fn run(connection: &Connection, verb: &OfferVerb) -> Result<(),
     let client = &connection.client;
     match verb {
         OfferVerb::List => {
-            let offers = client.get(&LIST, (), &NoQuery {}).await;
-            let offers = offers.map_err(connection.failed("list the offers"))?;
+            let offers = connection.get(&LIST, (), "list the offers").await?;
             connection.output.result(&offers, |offers| in_words(offers))
         }
         OfferVerb::Add(arguments) => add(connection, arguments).await,
@@ -95,9 +94,14 @@ pub(crate) async fn run(connection: &Connection, verb: &OfferVerb) -> Result<(),
             })
         }
         OfferVerb::Remove { offer } => {
-            let key = idempotency_key()?;
-            let removed = client.change(&REMOVE, offer.clone(), &(), Some(&key)).await;
-            removed.map_err(connection.failed(format!("remove the offer `{offer}`")))?;
+            connection
+                .change(
+                    &REMOVE,
+                    offer.clone(),
+                    &(),
+                    &format!("remove the offer `{offer}`"),
+                )
+                .await?;
             let nothing = serde_json::json!({});
             connection
                 .output
@@ -130,11 +134,9 @@ async fn add(connection: &Connection, arguments: &OfferArguments) -> Result<(), 
         workspaces: arguments.only.iter().cloned().collect(),
         is_moved: arguments.moved,
     };
-    let key = idempotency_key()?;
-    let put = connection
-        .client
-        .change(&PUT, name.clone(), &offer, Some(&key));
-    put.await.map_err(connection.failed(doing))?;
+    connection
+        .change(&PUT, name.clone(), &offer, &doing)
+        .await?;
     // The offer is kept even if this fails, because the server may be started later.
     let checked = connection
         .client

@@ -123,13 +123,10 @@ pub(crate) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>
 
 /// The time since `time`, in one unit.
 pub(crate) fn ago(time: Timestamp) -> String {
-    let seconds = now().since(time).0 / 1000;
-    match seconds {
-        0..=119 => format!("{seconds}s ago"),
-        120..=7199 => format!("{}m ago", seconds / 60),
-        7200..=172_799 => format!("{}h ago", seconds / 3600),
-        _ => format!("{}d ago", seconds / 86_400),
-    }
+    format!(
+        "{} ago",
+        Span::seconds((now().since(time).0 / 1000).max(1)).rounded()
+    )
 }
 
 /// When something ends or ended, in one unit.
@@ -142,24 +139,7 @@ pub(crate) fn in_future(time: Timestamp) -> String {
 
 /// The time until `time`, in one unit.
 pub(crate) fn until(time: Timestamp) -> String {
-    let seconds = time.since(now()).0 / 1000;
-    match seconds {
-        0..=119 => format!("in {seconds}s"),
-        120..=7199 => format!("in {}m", seconds / 60),
-        7200..=172_799 => format!("in {}h", seconds / 3600),
-        _ => format!("in {}d", seconds / 86_400),
-    }
-}
-
-/// A duration for people: the longer it is, the less precise.
-pub(crate) fn took(span: Span) -> String {
-    let seconds = span.0 / 1000;
-    match span.0 {
-        0..10_000 => format!("{} ms", span.0),
-        10_000..120_000 => format!("{seconds}.{} s", span.0 % 1000 / 100),
-        120_000..7_200_000 => format!("{}m {}s", seconds / 60, seconds % 60),
-        _ => format!("{}h {}m", seconds / 3600, seconds % 3600 / 60),
-    }
+    format!("in {}", time.since(now()).rounded())
 }
 
 /// The name of an enum's variant in snake case, as in the API.
@@ -198,7 +178,7 @@ mod tests {
             (300_000, "5m 0s"),
             (7_384_000, "2h 3m"),
         ] {
-            assert_eq!(took(Span(milliseconds)), text);
+            assert_eq!(Span(milliseconds).rounded(), text);
         }
     }
 

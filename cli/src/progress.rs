@@ -5,6 +5,7 @@ use std::io::{IsTerminal as _, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use common::size::ByteSize;
 use host::printable;
 use indicatif::{ProgressBar, ProgressStyle};
 
@@ -84,7 +85,7 @@ impl Progress {
         match self.mode {
             Mode::Silent => {}
             Mode::Lines => {
-                write_stderr(&format!("{text} ({}) …", bytes(total)));
+                write_stderr(&format!("{text} ({}) …", ByteSize(total)));
                 self.bytes.replace((text.to_owned(), total));
             }
             Mode::Terminal => {
@@ -153,7 +154,7 @@ impl Lines {
             return None;
         }
         let percent = u128::from(position) * 100 / u128::from(self.total.max(1));
-        let total = bytes(self.total);
+        let total = ByteSize(self.total).to_string();
         Some(format!("{}: {} % of {total}", self.text, percent.min(100)))
     }
 }
@@ -162,11 +163,6 @@ impl Drop for Progress {
     fn drop(&mut self) {
         self.clear();
     }
-}
-
-/// A number of bytes, formatted for people.
-pub(crate) fn bytes(count: u64) -> String {
-    indicatif::HumanBytes(count).to_string()
 }
 
 /// Prints a line to stderr. Failures are ignored, because there is nowhere to report them.

@@ -61,13 +61,6 @@ pub(crate) async fn start(
     request: &CopyRequest,
     doing: &str,
 ) -> Result<JobStarted, CommandError> {
-    let ask = async || {
-        Ok(target
-            .client
-            .change(&COPY, id, request, Some(&idempotency_key()?))
-            .await)
-    };
-    in_turn(target, name, ask)
-        .await?
-        .map_err(target.failed(doing))
+    let send = async || target.change(&COPY, id, request, &doing).await;
+    in_turn(target, name, send).await
 }

@@ -203,11 +203,7 @@ async fn move_domains(
     from: ApplicationId,
     to: ApplicationId,
 ) -> Result<(), CommandError> {
-    let client = &connection.client;
-    let domains = client
-        .get(&LIST, from, &NoQuery {})
-        .await
-        .map_err(connection.failed("list the domains"))?;
+    let domains = connection.get(&LIST, from, "list the domains").await?;
     for DomainView {
         name,
         instance_type,
@@ -225,25 +221,13 @@ async fn move_domains(
             redirect_to,
         };
         let add = async |id| {
-            client
-                .change(
-                    &ADD,
-                    (id, domain.clone()),
-                    &request,
-                    Some(&idempotency_key()?),
-                )
+            connection
+                .change(&ADD, (id, domain.clone()), &request, &doing)
                 .await
-                .map_err(connection.failed(&doing))
         };
-        client
-            .change(
-                &REMOVE,
-                (from, domain.clone()),
-                &(),
-                Some(&idempotency_key()?),
-            )
-            .await
-            .map_err(connection.failed(&doing))?;
+        connection
+            .change(&REMOVE, (from, domain.clone()), &(), &doing)
+            .await?;
         if let Err(error) = add(to).await {
             add(from).await?;
             return Err(error);

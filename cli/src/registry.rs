@@ -82,15 +82,9 @@ pub(crate) async fn run(connection: &Connection, verb: &RegistryVerb) -> Result<
             })
         }
         RegistryVerb::Remove { registry } => {
-            let removed = client
-                .change(
-                    &REMOVE,
-                    (workspace, registry.clone()),
-                    &(),
-                    Some(&idempotency_key()?),
-                )
-                .await;
-            removed.map_err(connection.failed(REMOVE.action))?;
+            connection
+                .change(&REMOVE, (workspace, registry.clone()), &(), &REMOVE.action)
+                .await?;
             output.result(&json!({ "removed": registry }), |_| {
                 format!("Removed {registry}.")
             })

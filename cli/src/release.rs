@@ -84,15 +84,13 @@ pub(crate) async fn run(connection: &Connection, verb: &ReleaseVerb) -> Result<(
             let application = connection.application(name).await?;
             let doing = format!("roll `{name}` back to release r{release}");
             let started = connection
-                .client
                 .change(
                     &ACT_ON_VERSION,
                     (application.id, *release, VersionAction::Promote),
                     &(),
-                    Some(&idempotency_key()?),
+                    &doing,
                 )
-                .await
-                .map_err(connection.failed(doing.clone()))?;
+                .await?;
             finish(connection, &started, &doing, *detach).await
         }
     }

@@ -67,10 +67,8 @@ pub(crate) async fn run(
             let id = connection.application(application).await?.id;
             // Fails if there is no repository.
             view(connection, id, application).await?;
-            let key = idempotency_key()?;
-            let asked = connection.client.change(&DISCONNECT, id, &(), Some(&key));
             let doing = format!("disconnect the repository of `{application}`");
-            asked.await.map_err(connection.failed(doing))?;
+            connection.change(&DISCONNECT, id, &(), &doing).await?;
             connection.output.result(&serde_json::json!({}), |_| {
                 format!("Disconnected the repository of `{application}`, which keeps running.")
             })
@@ -83,8 +81,9 @@ async fn view(
     id: ApplicationId,
     name: &ApplicationName,
 ) -> Result<RepositoryView, CommandError> {
-    let asked = connection.client.get(&VIEW, id, &NoQuery {}).await;
-    asked.map_err(connection.failed(format!("show the repository of `{name}`")))
+    connection
+        .get(&VIEW, id, &format!("show the repository of `{name}`"))
+        .await
 }
 
 fn in_words(view: &RepositoryView) -> String {
@@ -152,9 +151,7 @@ async fn fetch(
 ) -> Result<(), CommandError> {
     let doing = format!("deploy `{name}` from its repository");
     let before = last(&view(connection, id, name).await?).map(|one| one.ended);
-    let key = idempotency_key()?;
-    let asked = connection.client.change(&FETCH, id, &(), Some(&key));
-    asked.await.map_err(connection.failed(doing.clone()))?;
+    connection.change(&FETCH, id, &(), &doing).await?;
     if is_detached {
         let line = format!(
             "`pm repository show {}` shows the result.",

@@ -28,15 +28,12 @@ pub(crate) async fn run(
     let (name, detach) = (&arguments.application, arguments.detach);
     let application = connection.application(name).await?;
     let doing = format!("restart `{}`", application.name);
-    let ask = async || {
-        let key = idempotency_key()?;
-        Ok(connection
-            .client
-            .change(&RESTART, application.id, &(), Some(&key))
-            .await)
+    let send = async || {
+        connection
+            .change(&RESTART, application.id, &(), &doing)
+            .await
     };
-    let asked = in_turn(connection, name, ask).await?;
-    let started = asked.map_err(connection.failed(doing.clone()))?;
+    let started = in_turn(connection, name, send).await?;
     finish(connection, &started, &doing, detach).await?;
     if !detach {
         tell_unkept(connection, name, Some(&application)).await;

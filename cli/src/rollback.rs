@@ -28,15 +28,12 @@ pub(crate) async fn run(
     let (name, detach) = (&arguments.application, arguments.detach);
     let application = connection.application(name).await?;
     let doing = format!("roll `{}` back", application.name);
-    let ask = async || {
-        let key = idempotency_key()?;
-        Ok(connection
-            .client
-            .change(&ROLLBACK, application.id, &(), Some(&key))
-            .await)
+    let send = async || {
+        connection
+            .change(&ROLLBACK, application.id, &(), &doing)
+            .await
     };
-    let asked = in_turn(connection, name, ask).await?;
-    let started = asked.map_err(connection.failed(doing.clone()))?;
+    let started = in_turn(connection, name, send).await?;
     finish(connection, &started, &doing, detach).await?;
     if !detach && application.weight.is_none() {
         tell_changes(connection, name).await;

@@ -80,10 +80,8 @@ pub(crate) async fn run(
             instance_type: instance_type.clone(),
         };
         let started = connection
-            .client
-            .change(&START, application.id, &wanted, Some(&idempotency_key()?))
-            .await
-            .map_err(connection.failed(doing.clone()))?;
+            .change(&START, application.id, &wanted, &doing)
+            .await?;
         return finish(connection, &started, &doing, true).await;
     }
     let request = RunRequest {

@@ -19,11 +19,7 @@ pub(crate) async fn run(connection: &Connection, verb: &RuntimeVerb) -> Result<(
     match verb {
         RuntimeVerb::List => {}
     }
-    let runtimes = connection
-        .client
-        .get(&LIST, (), &NoQuery {})
-        .await
-        .map_err(connection.failed(LIST.action))?;
+    let runtimes = connection.get(&LIST, (), &LIST.action).await?;
     connection.output.result(&runtimes, |runtimes| {
         if runtimes.is_empty() {
             return "No node can take instances: `pm node list` shows why.".to_owned();

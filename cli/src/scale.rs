@@ -81,10 +81,8 @@ pub(crate) async fn run(
         .collect();
     let request = ScaleRequest { quantities };
     let mut view = connection
-        .client
-        .change(&SCALE, application.id, &request, Some(&idempotency_key()?))
-        .await
-        .map_err(connection.failed(doing.clone()))?;
+        .change(&SCALE, application.id, &request, &doing)
+        .await?;
     if !arguments.detach {
         connection.progress.spin(&doing);
         view = wait(connection, view, &request, &doing).await?;
@@ -168,7 +166,7 @@ async fn wait(
                 code::FAILED,
                 doing,
                 format!(
-                    "it took longer than {} s; the cluster keeps trying",
+                    "it took longer than {}s; the cluster keeps trying",
                     WAIT_LIMIT.as_secs()
                 ),
             )

@@ -168,8 +168,7 @@ fn read_from_input(deploy: &mut DeployArguments) -> Result<(), CommandError> {
 
 /// Refuses viewers before a deployment fetches or unpacks anything for them.
 async fn check_developer(cluster: &crate::connection::Connection) -> Result<(), CommandError> {
-    let who = cluster.client.get(&WHO, (), &NoQuery {}).await;
-    let who = who.map_err(cluster.failed(DOING))?;
+    let who = cluster.get(&WHO, (), DOING).await?;
     if who.roles.iter().any(|one| one.role >= UserRole::Developer) {
         return Ok(());
     }

@@ -6,6 +6,7 @@ use common::api::services::OrderView;
 use common::api::{ApplicationView, FailingCron, InstanceTypeView, InstanceView, VersionView};
 use common::id::ApplicationName;
 use common::instance::{InstanceGoal, InstanceState};
+use common::size::ByteSize;
 use host::printable;
 
 use crate::connection::Connection;
@@ -313,11 +314,6 @@ fn detail(view: &ApplicationView, last_words: &[String]) -> String {
     text
 }
 
-/// The memory or disk space of an instance, in the unit of the manifest's limits.
-pub(crate) fn megabytes(bytes: u64) -> String {
-    format!("{} MB", bytes.div_ceil(1 << 20))
-}
-
 /// The most instances whose last output is shown. Others usually have the same problem.
 const FAILURES_SHOWN: usize = 3;
 /// The lines of that output that are shown, which include the end of the message.
@@ -386,13 +382,17 @@ fn instance_rows(version: &VersionView) -> impl Iterator<Item = Vec<String>> {
                     instance.node.to_string(),
                     optional(instance.port.as_ref()),
                     optional(instance.pid.as_ref()),
-                    optional(usage.map(|usage| megabytes(usage.memory)).as_ref()),
+                    optional(
+                        usage
+                            .map(|usage| ByteSize(usage.memory).to_string())
+                            .as_ref(),
+                    ),
                     optional(
                         usage
                             .map(|usage| format!("{} %", usage.cpu_milli / 10))
                             .as_ref(),
                     ),
-                    optional(usage.map(|usage| megabytes(usage.disk)).as_ref()),
+                    optional(usage.map(|usage| ByteSize(usage.disk).to_string()).as_ref()),
                     instance.restarts.to_string(),
                     ago(instance.since),
                 ]

@@ -84,8 +84,7 @@ pub(crate) async fn run(connection: &Connection, verb: &TokenVerb) -> Result<(),
 }
 
 async fn list(connection: &Connection) -> Result<Vec<TokenView>, CommandError> {
-    let asked = connection.client.get(&LIST, (), &NoQuery {}).await;
-    asked.map_err(connection.failed(LIST.action))
+    connection.get(&LIST, (), &LIST.action).await
 }
 
 /// A new token, as it is printed.
@@ -108,11 +107,7 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Result<
         application,
         ttl: arguments.ttl.map(|time| time.0),
     };
-    let view = connection
-        .client
-        .change(&CREATE, (), &request, Some(&idempotency_key()?))
-        .await
-        .map_err(connection.failed(doing))?;
+    let view = connection.change(&CREATE, (), &request, &doing).await?;
     let created = TokenOutput { token, view };
     connection.output.result(&created, |TokenOutput { token, view }| {
         format!(
@@ -134,11 +129,7 @@ async fn revoke(connection: &Connection, name: &str) -> Result<(), CommandError>
             CommandError::new(code::NOT_FOUND, doing, why).next("`pm token list` lists the tokens")
         );
     };
-    connection
-        .client
-        .change(&REVOKE, token.id, &(), Some(&idempotency_key()?))
-        .await
-        .map_err(connection.failed(doing))?;
+    connection.change(&REVOKE, token.id, &(), &doing).await?;
     connection
         .output
         .result(token, |token| format!("Revoked token `{}`.", token.name))

@@ -12,13 +12,12 @@ pub(crate) async fn in_turn<T>(
     connection: &Connection,
     name: &ApplicationName,
 
-    ask: impl AsyncFn() -> Result<Result<T, Error>, CommandError>,
-) -> Result<Result<T, Error>, CommandError> {
+    ask: impl AsyncFn() -> Result<T, CommandError>,
+) -> Result<T, CommandError> {
     loop {
-        let answer = ask().await?;
-        let is_busy = |error: &Error| error.problem().is_some_and(|one| one.code == "busy");
-        if !answer.as_ref().is_err_and(is_busy) {
-            return Ok(answer);
+        let answer = ask().await;
+        if !answer.as_ref().is_err_and(|error| error.code == "busy") {
+            return answer;
         }
         // The job may have ended in the meantime.
         let Some(job) = connection.application(name).await?.job else {

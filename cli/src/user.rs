@@ -80,8 +80,7 @@ pub(crate) async fn run(connection: &Connection, verb: &UserVerb) -> Result<(), 
 }
 
 async fn people(connection: &Connection) -> Result<Vec<PersonView>, CommandError> {
-    let asked = connection.client.get(&LIST, (), &NoQuery {}).await;
-    asked.map_err(connection.failed(LIST.action))
+    connection.get(&LIST, (), &LIST.action).await
 }
 
 async fn person(
@@ -97,8 +96,7 @@ async fn person(
 }
 
 async fn who(connection: &Connection) -> Result<(), CommandError> {
-    let asked = connection.client.get(&WHO, (), &NoQuery {}).await;
-    let who = asked.map_err(connection.failed(WHO.action))?;
+    let who = connection.get(&WHO, (), &WHO.action).await?;
     connection.output.result(&who, |who: &WhoView| {
         let kind = if who.is_person { "" } else { "token " };
         let end = who
@@ -176,8 +174,7 @@ fn row(person: &PersonView) -> Vec<String> {
 }
 
 async fn groups(connection: &Connection) -> Result<(), CommandError> {
-    let asked = connection.client.get(&GROUPS, (), &NoQuery {}).await;
-    let groups = asked.map_err(connection.failed(GROUPS.action))?;
+    let groups = connection.get(&GROUPS, (), &GROUPS.action).await?;
     connection.output.result(&groups, |groups| {
         let row = |group: &GroupView| vec![group.name.clone(), all_in_words(&group.roles)];
         table(&["GROUP", "ROLES"], groups.iter().map(row))

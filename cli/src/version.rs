@@ -112,14 +112,12 @@ async fn act(
         target.version, application.name
     );
     let started = connection
-        .client
         .change(
             &ACT_ON_VERSION,
             (application.id, target.version, action),
             &(),
-            Some(&idempotency_key()?),
+            &doing,
         )
-        .await
-        .map_err(connection.failed(doing.clone()))?;
+        .await?;
     finish(connection, &started, &doing, target.detach).await
 }

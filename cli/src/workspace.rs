@@ -165,11 +165,14 @@ async fn create(
         .await
         .map_err(connection.failed(format!("create workspace `{stub}`")))?;
     if let Some((limits, wanted)) = model {
-        let limited = connection
-            .client
-            .change(&LIMIT, stub.clone(), &limits, Some(&idempotency_key()?))
-            .await;
-        limited.map_err(connection.failed(format!("limit the new workspace `{stub}`")))?;
+        connection
+            .change(
+                &LIMIT,
+                stub.clone(),
+                &limits,
+                &format!("limit the new workspace `{stub}`"),
+            )
+            .await?;
         change::send(connection, stub, &wanted).await?;
         workspace = change::find(connection, stub).await?;
     }
@@ -183,10 +186,13 @@ async fn create(
 
 async fn delete(connection: &Connection, stub: &WorkspaceStub) -> Result<(), CommandError> {
     connection
-        .client
-        .change(&DELETE, stub.clone(), &(), Some(&idempotency_key()?))
-        .await
-        .map_err(connection.failed(format!("delete workspace `{stub}`")))?;
+        .change(
+            &DELETE,
+            stub.clone(),
+            &(),
+            &format!("delete workspace `{stub}`"),
+        )
+        .await?;
     connection
         .output
         .result(&stub, |stub| format!("Deleted workspace `{stub}`."))
@@ -212,9 +218,9 @@ async fn limit(connection: &Connection, arguments: &LimitArguments) -> Result<()
         services: services.map_or(before.services, |limit| limit.0),
     };
     if limits != before {
-        let key = idempotency_key()?;
-        let changed = client.change(&LIMIT, stub.clone(), &limits, Some(&key));
-        changed.await.map_err(connection.failed(doing))?;
+        connection
+            .change(&LIMIT, stub.clone(), &limits, &doing)
+            .await?;
         quota.limits = limits;
     }
     connection

@@ -52,6 +52,7 @@ pub mod rules;
 pub mod secret;
 pub mod settings;
 pub mod shared_directory;
+pub mod size;
 pub mod statistics;
 pub mod suggestions;
 pub mod template;

@@ -87,18 +87,19 @@ impl Span {
         Self(seconds.saturating_mul(1000))
     }
 
-    /// The span in a single unit, rounded down: `5 minutes`.
+    /// The span in a single unit, rounded down, as users type it: `250ms`, `1.5s`, `5m`, `3h`, `2d`.
     #[must_use]
     pub fn rounded(self) -> String {
-        let minutes = self.0 / 60_000;
-        let (count, unit) = match minutes {
-            0 => return "less than a minute".to_owned(),
-            1..120 => (minutes, "minute"),
-            120..2_880 => (minutes / 60, "hour"),
-            _ => (minutes / 1_440, "day"),
-        };
-        let end = if count == 1 { "" } else { "s" };
-        format!("{count} {unit}{end}")
+        match self.0 / 1000 {
+            0 => format!("{}ms", self.0),
+            seconds @ 1..10 if self.0 % 1000 >= 100 => {
+                format!("{seconds}.{}s", self.0 % 1000 / 100)
+            }
+            seconds @ 1..120 => format!("{seconds}s"),
+            seconds @ 120..7200 => format!("{}m", seconds / 60),
+            seconds @ 7200..172_800 => format!("{}h", seconds / 3600),
+            seconds => format!("{}d", seconds / 86_400),
+        }
     }
 
     /// Converts the span to the standard library's type.
@@ -111,9 +112,21 @@ impl Span {
 impl fmt::Display for Span {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            whole if whole % 60_000 == 0 && whole > 0 => write!(f, "{}m", whole / 60_000),
+            0 => f.write_str("0s"),
+            whole if whole % 86_400_000 == 0 => write!(f, "{}d", whole / 86_400_000),
+            whole if whole % 3_600_000 == 0 => write!(f, "{}h", whole / 3_600_000),
+            whole if whole % 60_000 == 0 => write!(f, "{}m", whole / 60_000),
             whole if whole % 1000 == 0 => write!(f, "{}s", whole / 1000),
             part => write!(f, "{part}ms"),
         }
+    }
+}
+
+/// Microseconds in the form of [`Span::rounded`], with a decimal for the shortest.
+#[must_use]
+pub fn latency(us: u64) -> String {
+    match us {
+        0..10_000 => format!("{}.{}ms", us / 1000, us % 1000 / 100),
+        _ => Span(us / 1000).rounded(),
     }
 }

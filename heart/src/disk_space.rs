@@ -10,11 +10,10 @@ use std::path::{Path, PathBuf};
 
 use common::assignment::DISK_KEPT_BYTES;
 use common::instance::{Failure, FailureCode};
+use common::size::ByteSize;
 use host::{free_bytes, is_full};
 
 use crate::failure::failure;
-
-const MEGABYTE: u64 = 1_000_000;
 
 /// The free space for a large write.
 #[derive(Clone, Debug)]
@@ -44,7 +43,7 @@ impl DiskSpace {
         if needed <= self.left() {
             return Ok(());
         }
-        Err(self.shortage(&format!("needs {}", megabytes(needed))))
+        Err(self.shortage(&format!("needs {}", ByteSize(needed))))
     }
 
     /// The failure if there is too little space; `need` continues "the package …".
@@ -53,13 +52,13 @@ impl DiskSpace {
             0 => String::new(),
             kept => format!(
                 ", of which {} are reserved for the platform itself",
-                free_megabytes(kept)
+                ByteSize(kept)
             ),
         };
         let text = format!(
             "the disk of {} is too full: the package {need}, but only {} are free{kept}; make room there, or add a node with a larger disk",
             self.directory.display(),
-            free_megabytes(self.free()),
+            ByteSize(self.free()),
         );
         failure(FailureCode::Disk, text)
     }
@@ -98,14 +97,4 @@ pub(crate) fn shares_blocks(file: &Path, directory: &Path) -> bool {
     });
     let is_removed = fs::remove_file(copy).is_ok();
     cloned.is_ok() && is_removed
-}
-
-/// A needed size in megabytes, rounded up.
-pub(crate) fn megabytes(bytes: u64) -> String {
-    format!("{} MB", bytes.div_ceil(MEGABYTE))
-}
-
-/// A free size in megabytes, rounded down.
-fn free_megabytes(bytes: u64) -> String {
-    format!("{} MB", bytes / MEGABYTE)
 }

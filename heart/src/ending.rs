@@ -6,12 +6,13 @@
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use common::size::ByteSize;
 use common::time::{Span, Timestamp};
 
 use crate::clock::wall_clock;
 use crate::directories::WorkDirectory;
 use crate::last_output;
-use crate::sandbox::{LimitEvents, in_words};
+use crate::sandbox::LimitEvents;
 use crate::shim::{
     Ending, ExitRecord, LogLimits, ProcessRecord, StoredSpecification, diagnosis, log,
 };
@@ -58,7 +59,7 @@ impl End {
         let was_asked = record.is_some_and(|record| record.stop_requested);
         let mut words = describe(record.map(|record| &record.ending));
         if let Some(lived) = record.and_then(|record| lived(run_directory, record.at)) {
-            words.push_str(&format!(" after {}", time_in_words(lived)));
+            words.push_str(&format!(" after {}", lived.rounded()));
         }
         if was_asked {
             words.push_str(", as requested");
@@ -152,18 +153,6 @@ fn lived(run_directory: &Path, ended: Timestamp) -> Option<Span> {
     Some(ended.since(Timestamp(u64::try_from(began.as_millis()).ok()?)))
 }
 
-/// A length of time in one unit, with a decimal if it is short.
-fn time_in_words(span: Span) -> String {
-    match span.0 {
-        0..100 => format!("{} ms", span.0),
-        100..10_000 => format!("{}.{} s", span.0 / 1000, span.0 % 1000 / 100),
-        10_000..120_000 => format!("{} s", span.0 / 1000),
-        120_000..7_200_000 => format!("{} min", span.0 / 60_000),
-        7_200_000..172_800_000 => format!("{} h", span.0 / 3_600_000),
-        _ => format!("{} days", span.0 / 86_400_000),
-    }
-}
-
 /// How a run ended, in words: "exited with code 1".
 pub(crate) fn describe(ending: Option<&Ending>) -> String {
     match ending {
@@ -221,7 +210,7 @@ fn limit(record: &ExitRecord, stored: &StoredSpecification) -> Option<String> {
         Ending::LaunchFailed { .. } => false,
     };
     if let Some(allowed) = limits.memory.filter(|_| memory > 0 && was_killed) {
-        let allowed = in_words(allowed);
+        let allowed = ByteSize(allowed).to_string();
         return Some(format!("it used more than its {allowed} of memory"));
     }
     if machine_memory > 0 && was_killed {
@@ -282,7 +271,7 @@ mod tests {
             (7_200_000, "2 h"),
             (864_000_000, "10 days"),
         ] {
-            assert_eq!(time_in_words(Span(milliseconds)), words);
+            assert_eq!(Span(milliseconds).rounded(), words);
         }
     }
 }

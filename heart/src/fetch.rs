@@ -22,6 +22,7 @@ use common::digest::Digest;
 use common::id::ApplicationId;
 use common::image::ImageSpec;
 use common::instance::{Failure, FailureCode};
+use common::size::ByteSize;
 use host::{is_full, remove_if_present};
 use pacemaker_client::Client;
 use package::{Limits, UnpackError};
@@ -31,10 +32,11 @@ use tokio_util::task::TaskTracker;
 
 use crate::crash_point::{Crash, CrashPoint};
 use crate::directories::{Directories, WorkDirectory};
-use crate::disk_space::{DiskSpace, megabytes, shares_blocks};
+use crate::disk_space::{DiskSpace, shares_blocks};
 use crate::failure::{failure, failure_of};
 use crate::image::{StoredImage, UnpackTarget, unusable};
 use crate::sandbox::owners;
+
 pub(crate) use cache::PackageMetadata;
 
 /// Packages fetched and unpacked at once: enough to saturate the network and one core.
@@ -115,7 +117,7 @@ impl Lease {
                 let cause = error.get_ref().and_then(|inner| inner.downcast_ref());
                 match cause {
                     Some(UnpackError::LimitExceeded { limit, .. }) if *limit == unpack.room => {
-                        room.shortage(&format!("needs more than {}", megabytes(*limit)))
+                        room.shortage(&format!("needs more than {}", ByteSize(*limit)))
                     }
                     Some(UnpackError::StorageFull { .. }) => room.is_used_up(),
                     _ => unusable(image, &error),
@@ -375,7 +377,7 @@ impl Packages {
                     if error.is_for_lack_of_room(&limits) =>
                 {
                     let needed = limit.saturating_add(package.size);
-                    room.shortage(&format!("needs more than {}", megabytes(needed)))
+                    room.shortage(&format!("needs more than {}", ByteSize(needed)))
                 }
                 UnusablePackage::Archive(UnpackError::StorageFull { .. }) => room.is_used_up(),
                 UnusablePackage::Archive(error) => unpack_failure(error),

@@ -193,7 +193,7 @@ pub(crate) async fn falls_silent(port: u16, every: Duration) -> Failure {
         };
         if silent_looks == Some(SILENT_LOOKS) {
             let text = format!(
-                "the process is running, but has not listened on port {port} for {} seconds",
+                "the process is running, but has not listened on port {port} for {}s",
                 (every * SILENT_LOOKS).as_secs()
             );
             return failure(FailureCode::NotListening, text);

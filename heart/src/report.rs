@@ -152,10 +152,7 @@ impl Reporter {
                 return Ok(());
             }
             Ok(Err(error)) => error_chain(&error),
-            Err(_) => format!(
-                "not acknowledged within {} s",
-                ACKNOWLEDGED_WITHIN.as_secs()
-            ),
+            Err(_) => format!("not acknowledged within {}s", ACKNOWLEDGED_WITHIN.as_secs()),
         };
         self.metrics.note_report_failure();
         Err(reason)

@@ -55,7 +55,6 @@ pub(crate) use owner::own_all;
 pub use planner::sample;
 pub(crate) use planner::{SandboxInputs, SandboxPlanner, Survey};
 pub(crate) use priority::Priority;
-pub use usage::in_words;
 pub(crate) use usage::{UsageMonitor, Usages};
 pub use users::UserRange;
 pub(crate) use users::{FIRST_OFFSET, owners};

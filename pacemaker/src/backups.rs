@@ -45,6 +45,7 @@ use tokio::sync::oneshot;
 
 use self::waiting::{Turns, in_turn};
 use crate::blobs::Packages;
+use crate::context::ClusterContext;
 use crate::duties::{AttemptOutcome, Duty};
 use crate::leader::Leader;
 use crate::one_off::OneOffs;
@@ -69,11 +70,12 @@ const PAUSE: Duration = Duration::from_secs(5);
 /// Carries out backup orders; clones share their state.
 #[derive(Clone, Debug)]
 pub(crate) struct BackupKeeper {
-    proposer: Proposer,
-    leader: Leader,
-    one_offs: OneOffs,
-    packages: Packages,
-    turns: Arc<Turns>,
+    pub(crate) proposer: Proposer,
+    pub(crate) leader: Leader,
+    pub(crate) context: ClusterContext,
+    pub(crate) one_offs: OneOffs,
+    pub(crate) packages: Packages,
+    pub(crate) turns: Arc<Turns>,
 }
 
 /// Bytes that an order has stored.
@@ -122,7 +124,7 @@ impl Duty for BackupKeeper {
     }
 
     async fn attempt(&self, pending: &mut PendingOrder) -> AttemptOutcome {
-        let (due, replica) = (&pending.due, &self.one_offs.replica);
+        let (due, replica) = (&pending.due, &self.context.replica);
         pending.tries += 1;
         let has_ended = |state: &State| {
             // If the note about a step of a move took long to commit, that step must not be repeated.
@@ -166,21 +168,6 @@ impl Duty for BackupKeeper {
 }
 
 impl BackupKeeper {
-    pub(crate) fn new(
-        proposer: &Proposer,
-        leader: &Leader,
-        one_offs: &OneOffs,
-        packages: &Packages,
-    ) -> Self {
-        Self {
-            proposer: proposer.clone(),
-            leader: leader.clone(),
-            one_offs: one_offs.clone(),
-            packages: packages.clone(),
-            turns: Arc::default(),
-        }
-    }
-
     async fn record(&self, due: &DueBackup, outcome: io::Result<Option<StoredObject>>) {
         let has_failed = outcome.is_err();
         if has_failed {
@@ -211,7 +198,7 @@ impl BackupKeeper {
     }
 
     fn has_protocol(&self, protocol: ProtocolVersion) -> bool {
-        self.one_offs.replica.read(State::protocol) >= protocol
+        self.context.replica.read(State::protocol) >= protocol
     }
 
     /// Proposes a command without which the work cannot continue.
@@ -254,8 +241,8 @@ impl BackupKeeper {
 
     /// Makes a backup and stores it.
     async fn make(&self, attempt: Attempt<'_>) -> io::Result<StoredObject> {
-        let (due, began) = (attempt.0, self.one_offs.replica.now());
-        let transfer = Transfer::of(due.application, &due.service, &self.one_offs.means())?;
+        let (due, began) = (attempt.0, self.context.replica.now());
+        let transfer = Transfer::of(due.application, &due.service, &self.context)?;
         let size = transfer.size().await?;
         let mut bytes = match transfer.copies() {
             Copies::Nothing => stream::empty().boxed(),

@@ -32,12 +32,13 @@ use pacemaker_core::command::{Command, NoteAccount, Rejection, RemoveCertificate
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use crate::context::ClusterContext;
+
 pub(crate) use self::acme::read_customer_key;
 use self::limits::Limits;
 pub(crate) use self::renewal_information::RenewalInformation;
 pub(crate) use self::sealed::{for_routers, known, seal_customer_key, seal_key};
 use crate::duties::{AttemptOutcome, Duty};
-use crate::one_off::OneOffs;
 use crate::raft::Proposer;
 use pacemaker_core::records::certificates::{Account, Acme, Authority};
 
@@ -55,7 +56,7 @@ const LOOKUP_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::f
 #[derive(Clone, Debug)]
 pub(crate) struct CertificateKeeper {
     proposer: Proposer,
-    one_offs: OneOffs,
+    context: ClusterContext,
     places: Arc<Semaphore>,
     limits: Arc<Mutex<Limits>>,
     /// The last changes to certificates and routes that were seen, and when.
@@ -126,10 +127,10 @@ impl Duty for CertificateKeeper {
 }
 
 impl CertificateKeeper {
-    pub(crate) fn new(proposer: &Proposer, one_offs: &OneOffs) -> Self {
+    pub(crate) fn new(proposer: &Proposer, context: &ClusterContext) -> Self {
         Self {
             proposer: proposer.clone(),
-            one_offs: one_offs.clone(),
+            context: context.clone(),
             places: Arc::new(Semaphore::new(LOOKUPS_AT_ONCE)),
             limits: Arc::default(),
             seen: None,
@@ -142,7 +143,7 @@ impl CertificateKeeper {
             let authority = &state.certificates().authority;
             matches!(authority, Some(Authority::Acme(now)) if now == acme)
         };
-        if !self.one_offs.replica.read(is_wanted) {
+        if !self.context.replica.read(is_wanted) {
             return true;
         }
         let (credentials, thumbprint) = match self.create_account(acme).await {
@@ -159,7 +160,7 @@ impl CertificateKeeper {
             }
         };
         let account = Account {
-            credentials: self.one_offs.sealer.seal(ACCOUNT, &credentials),
+            credentials: self.context.sealer.seal(ACCOUNT, &credentials),
             thumbprint,
         };
         let directory = acme.directory.clone();
@@ -173,7 +174,7 @@ impl CertificateKeeper {
     async fn create_account(&self, acme: &Acme) -> Result<(String, String), String> {
         let customer = acme.customer.as_ref();
         let key =
-            customer.map(|customer| sealed::open_customer_key(&self.one_offs.sealer, customer));
+            customer.map(|customer| sealed::open_customer_key(&self.context.sealer, customer));
         let key = key.transpose().map_err(|error| error_chain(&error))?;
         let created = acme::create_account(acme, key.as_ref()).await;
         created.map_err(|error| error_chain(&error))

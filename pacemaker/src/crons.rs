@@ -34,11 +34,13 @@ use common::id::NodeId;
 use common::time::Timestamp;
 use pacemaker_core::command::{AbandonCronRuns, Command, DecideCrons, Outcome};
 use pacemaker_core::crons::CronPlanner;
+use pacemaker_core::records::crons::{CronDecision, CronGrant};
 use pacemaker_core::state::State;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::blobs::CronLogs;
+use crate::context::ClusterContext;
 use crate::crash_point::{Crash, CrashPoint};
 use crate::crons::attempt::{Attempt, Caller};
 use crate::crons::choice::Choice;
@@ -50,7 +52,6 @@ use crate::peer::Member;
 use crate::raft::{Proposer, Status};
 use crate::replica::Replica;
 use crate::wall_clock::WallClock;
-use pacemaker_core::records::crons::{CronDecision, CronGrant};
 
 /// How long nothing starts after the beginning of a minute, so that a cron at 00:00 does not see yesterday's date:
 /// slots are minutes. `time(2)`, and most languages with it, lags behind by up to one tick of the kernel, which is 10
@@ -75,6 +76,7 @@ pub(crate) struct CronParts {
     pub(crate) metrics: Metrics,
     pub(crate) wall: WallClock,
     pub(crate) logs: CronLogs,
+    pub(crate) context: ClusterContext,
     pub(crate) one_offs: OneOffs,
     pub(crate) crash: Crash,
     /// Identifies this start of the process; random.
@@ -88,6 +90,7 @@ pub(crate) async fn run(parts: CronParts, shutdown: CancellationToken, sent: Dro
         wall: parts.wall,
         choice: Choice::default(),
         logs: parts.logs.clone(),
+        context: parts.context.clone(),
         one_offs: parts.one_offs.clone(),
         crash: parts.crash,
     };

@@ -101,6 +101,7 @@ use crate::authority::Authority;
 use crate::backups::BackupKeeper;
 use crate::blobs::{CronLogs, JobLogs, Packages};
 use crate::cluster_backup::BackupWriter;
+use crate::context::ClusterContext;
 use crate::http::authentication::Gate;
 use crate::http::authentication::Guesses;
 
@@ -168,6 +169,7 @@ pub(crate) struct Api {
     /// What the login endpoints need.
     pub(crate) logins: Logins,
     /// Runs one-off commands, and seals the secrets of applications.
+    pub(crate) context: ClusterContext,
     pub(crate) one_offs: OneOffs,
     /// Deploys newer images.
     pub(crate) image_updates: crate::images::ImageUpdates,
@@ -226,14 +228,21 @@ impl Api {
 
     /// Reads and stores the backups of services.
     pub(crate) fn backups(&self) -> BackupKeeper {
-        BackupKeeper::new(&self.proposer, &self.leader, &self.one_offs, &self.packages)
+        BackupKeeper {
+            proposer: self.proposer.clone(),
+            leader: self.leader.clone(),
+            context: self.context.clone(),
+            one_offs: self.one_offs.clone(),
+            packages: self.packages.clone(),
+            turns: Arc::default(),
+        }
     }
 
     /// Sends notifications.
     pub(crate) fn sender(&self) -> Sender {
         Sender {
             replica: Arc::clone(&self.replica),
-            sealer: Arc::clone(&self.one_offs.sealer),
+            sealer: Arc::clone(&self.context.sealer),
         }
     }
 

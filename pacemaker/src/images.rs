@@ -14,7 +14,7 @@ use common::image::{ImageSource, RegistryAccess, VOLUMES, VOLUMES_MAX};
 use futures_util::future::try_join_all;
 use pacemaker_client::registry::{RegistryError, RemoteImage};
 
-use crate::one_off::OneOffs;
+use crate::context::ClusterContext;
 use crate::sealing::OpenError;
 
 pub(crate) use updates::ImageUpdates;
@@ -27,7 +27,7 @@ const PATIENCE: Duration = Duration::from_secs(12);
 pub(crate) enum ResolveError {
     #[error("could not use the image {0}: {1}")]
     Registry(String, RegistryError),
-    #[error("the registries did not respond within {} seconds: the pacemakers must be able to reach them", PATIENCE.as_secs())]
+    #[error("the registries did not respond within {}s: the pacemakers must be able to reach them", PATIENCE.as_secs())]
     Silent,
     #[error(
         "an image can have at most {VOLUMES_MAX} volumes, and next to volumes, no service can be named `{VOLUMES}`"
@@ -48,12 +48,12 @@ pub(crate) fn references(spec: &VersionSpec) -> BTreeSet<String> {
 
 /// Pins the images with these names to the digests that they have now. Those that have not changed stay as they are.
 pub(crate) async fn resolve(
-    one_offs: &OneOffs,
+    context: &ClusterContext,
     workspace: &WorkspaceStub,
     names: BTreeSet<String>,
     spec: &mut VersionSpec,
 ) -> Result<(), ResolveError> {
-    let registries = registries(one_offs, workspace)?;
+    let registries = registries(context, workspace)?;
     let known = spec.image_sources();
     let lookups = names.into_iter().map(async |name| {
         let lookup = async {
@@ -96,12 +96,12 @@ pub(crate) async fn resolve(
 }
 
 fn registries(
-    one_offs: &OneOffs,
+    context: &ClusterContext,
     workspace: &WorkspaceStub,
 ) -> Result<Vec<RegistryAccess>, OpenError> {
-    one_offs.replica.read(|state| {
+    context.replica.read(|state| {
         let opened = state.registries(workspace).map(|(view, sealed)| {
-            let text = one_offs
+            let text = context
                 .sealer
                 .open(&RegistryAccess::variable(&view.registry), &sealed.0)?;
             Ok(serde_json::from_str(&text).ok())

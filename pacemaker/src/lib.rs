@@ -42,6 +42,7 @@ mod certificates;
 mod clock;
 mod cluster_backup;
 mod config;
+mod context;
 mod crash_point;
 mod crons;
 mod crowded_disks;

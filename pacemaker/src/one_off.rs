@@ -18,7 +18,6 @@ use pacemaker_core::instances::ClientPurpose;
 
 use crate::replica::Replica;
 use crate::sealing::{OpenError, Sealer};
-use crate::services::ProviderContext;
 
 /// The first number for instances that are not in the state, whose own numbers never get this high.
 const FIRST_ONE_OFF: u64 = 1 << 48;
@@ -38,8 +37,6 @@ pub(crate) struct OneOffs {
     pub(crate) routers: RouterPorts,
     /// Contains the authority by which `pm` recognizes the cluster; none in clusters without certificates.
     pub(crate) tls: Option<Tls>,
-    /// The directory of programs with which an administrator provides services.
-    pub(crate) programs: Arc<Path>,
 }
 
 /// Why a command was not run.
@@ -67,15 +64,6 @@ pub(crate) enum NotRun {
 }
 
 impl OneOffs {
-    /// What providers of services need.
-    pub(crate) fn means(&self) -> ProviderContext {
-        ProviderContext {
-            replica: Arc::clone(&self.replica),
-            sealer: Arc::clone(&self.sealer),
-            programs: Arc::clone(&self.programs),
-        }
-    }
-
     /// A number that no other instance has.
     pub(crate) fn number() -> Result<InstanceId, NotRun> {
         Ok(InstanceId(FIRST_ONE_OFF | (getrandom::u64()? >> 16)))

@@ -22,17 +22,17 @@ use pacemaker_client::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::applications::DueFetch;
 use pacemaker_core::command::{self, Command, CreateToken, NoteFetch, Rejection, RevokeToken};
+use pacemaker_core::records::repositories::BRANCH;
+use pacemaker_core::records::settings::Sealed;
 use serde::{Deserialize, Serialize};
 
+use self::previews::preview_of;
+use crate::context::ClusterContext;
 use crate::duties::{AttemptOutcome, Duty};
 use crate::one_off::{NotRun, OneOffs};
 use crate::raft::{ProposeError, Proposer};
 use crate::random::random_key;
 use crate::task::DelegatedTask;
-use pacemaker_core::records::repositories::BRANCH;
-use pacemaker_core::records::settings::Sealed;
-
-use self::previews::preview_of;
 
 pub(crate) use self::previews::AbandonedPreviews;
 
@@ -58,14 +58,14 @@ pub(crate) struct Secrets {
 
 impl Secrets {
     /// The secrets as they are stored in the state.
-    pub(crate) fn seal(&self, one_offs: &OneOffs) -> serde_json::Result<Sealed> {
+    pub(crate) fn seal(&self, context: &ClusterContext) -> serde_json::Result<Sealed> {
         let text = serde_json::to_string(self)?;
-        Ok(one_offs.sealer.seal(SEALED, &text))
+        Ok(context.sealer.seal(SEALED, &text))
     }
 
     /// None if they were sealed by another cluster.
-    pub(crate) fn open(Sealed(sealed): &Sealed, one_offs: &OneOffs) -> Option<Self> {
-        let text = one_offs.sealer.open(SEALED, sealed).ok()?;
+    pub(crate) fn open(Sealed(sealed): &Sealed, context: &ClusterContext) -> Option<Self> {
+        let text = context.sealer.open(SEALED, sealed).ok()?;
         serde_json::from_str(&text).ok()
     }
 }
@@ -74,6 +74,7 @@ impl Secrets {
 #[derive(Clone, Debug)]
 pub(crate) struct Repositories {
     proposer: Proposer,
+    context: ClusterContext,
     one_offs: OneOffs,
 }
 
@@ -136,9 +137,10 @@ impl Duty for Repositories {
 }
 
 impl Repositories {
-    pub(crate) fn new(proposer: &Proposer, one_offs: &OneOffs) -> Self {
+    pub(crate) fn new(proposer: &Proposer, context: &ClusterContext, one_offs: &OneOffs) -> Self {
         Self {
             proposer: proposer.clone(),
+            context: context.clone(),
             one_offs: one_offs.clone(),
         }
     }
@@ -162,7 +164,7 @@ impl Repositories {
 
     /// The workspace and name under which it is deployed; none if it is not wanted now.
     fn place(&self, due: &DueFetch) -> Option<(WorkspaceStub, ApplicationName)> {
-        self.one_offs.replica.read(|state| {
+        self.context.replica.read(|state| {
             state.repository(due.application).ok()?;
             let application = state.applications().get(&due.application)?;
             let name = application.name.clone();
@@ -192,9 +194,9 @@ impl Repositories {
         workspace: WorkspaceStub,
         application: ApplicationName,
     ) -> Result<Outcome, RetryReason> {
-        let order = self.one_offs.replica.read(|state| {
+        let order = self.context.replica.read(|state| {
             let repository = state.repository(due.application).ok()?;
-            let secrets = Secrets::open(&repository.secrets, &self.one_offs)?;
+            let secrets = Secrets::open(&repository.secrets, &self.context)?;
             let branch = due.wanted.branch.as_ref().or(repository.branch.as_ref());
             Some(FetchOrder {
                 url: repository.url.clone(),
@@ -245,7 +247,7 @@ impl Repositories {
             let is_connected = repository.is_ok_and(|repository| repository.url == url);
             (!is_connected).then_some(())
         };
-        self.one_offs.replica.wait_for(look).await;
+        self.context.replica.wait_for(look).await;
     }
 
     async fn follow(&self, task: DelegatedTask) -> Result<Outcome, RetryReason> {
@@ -269,7 +271,7 @@ impl Repositories {
         application: &ApplicationName,
     ) -> Result<Secret, RetryReason> {
         let place = |state: &State| state.place_of_deployment(workspace, application);
-        let scope = self.one_offs.replica.read(place);
+        let scope = self.context.replica.read(place);
         let scope =
             scope.ok_or_else(|| RetryReason::Lost("its workspace was just deleted".to_owned()))?;
         let no_chance = || RetryReason::Lost("could not generate random bytes".to_owned());
@@ -291,7 +293,7 @@ impl Repositories {
     async fn let_out(&self, token: &Secret) {
         let hash = Digest::of(token.reveal().as_bytes());
         let find = |state: &State| Some(state.access_token(hash.as_str())?.id);
-        let Some(token) = self.one_offs.replica.read(find) else {
+        let Some(token) = self.context.replica.read(find) else {
             return;
         };
         if let Err(error) = self

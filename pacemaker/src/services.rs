@@ -35,14 +35,15 @@ use common::id::{ApplicationId, ApplicationName, PluginName, ServiceName};
 use common::secret::{Hidden, Secret};
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
+use pacemaker_core::records::applications::Application;
+use pacemaker_core::records::services::Offer;
 use pacemaker_core::services::Source;
 use serde_json::{Map, Value};
 
+use crate::context::ClusterContext;
 use crate::replica::Replica;
 use crate::sealing::Sealer;
 use crate::services::servers::ManagedService;
-use pacemaker_core::records::applications::Application;
-use pacemaker_core::records::services::Offer;
 
 pub(crate) use self::beside::{DataBeside, Swap};
 pub(crate) use self::postgres::wal::{LogState, WalReader};
@@ -71,15 +72,6 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 type Made = io::Result<Map<String, Value>>;
 /// The version of a server that allows what is needed.
 type Checked = io::Result<String>;
-
-/// What providers need; clones share their state.
-#[derive(Clone, Debug)]
-pub(crate) struct ProviderContext {
-    pub(crate) replica: Arc<Replica>,
-    pub(crate) sealer: Arc<Sealer>,
-    /// The directory of an administrator's programs.
-    pub(crate) programs: Arc<Path>,
-}
 
 /// A request to a provider.
 #[derive(Clone, Debug)]
@@ -224,7 +216,7 @@ fn provider(order: &ServiceRequest) -> io::Result<&'static dyn Provider> {
 }
 
 /// Checks whether the server of an offer allows what is needed, and returns its version.
-pub(crate) async fn check(name: &PluginName, offer: Offer, means: &ProviderContext) -> Checked {
+pub(crate) async fn check(name: &PluginName, offer: Offer, context: &ClusterContext) -> Checked {
     let invalid = |error: common::id::NameError| io::Error::other(error.to_string());
     let order = ServiceRequest {
         owner: ApplicationId(0),
@@ -241,8 +233,8 @@ pub(crate) async fn check(name: &PluginName, offer: Offer, means: &ProviderConte
         offer: Some(offer),
         is_own: false,
         told: Vec::new(),
-        sealer: Arc::clone(&means.sealer),
-        programs: Arc::clone(&means.programs),
+        sealer: Arc::clone(&context.sealer),
+        programs: Arc::clone(&context.programs),
     };
     let checking = provider(&order)?.check(order);
     tokio::time::timeout(PATIENCE / 6, checking)
@@ -254,9 +246,9 @@ pub(crate) async fn check(name: &PluginName, offer: Offer, means: &ProviderConte
 pub(crate) async fn version(
     application: ApplicationId,
     service: &ServiceName,
-    means: &ProviderContext,
+    context: &ClusterContext,
 ) -> io::Result<String> {
-    let order = named(application, service, means)?;
+    let order = named(application, service, context)?;
     let asked = tokio::time::timeout(CONNECT_LIMIT, provider(&order)?.check(order));
     let said = asked.await.map_err(io::Error::from)??;
     let mut words = said.split([' ', '-']);
@@ -265,14 +257,17 @@ pub(crate) async fn version(
 }
 
 /// The sizes of an application's services, as far as their servers report them quickly.
-pub(crate) async fn sizes(application: ApplicationId, means: &ProviderContext) -> Vec<ServiceSize> {
-    let known = means
+pub(crate) async fn sizes(
+    application: ApplicationId,
+    context: &ClusterContext,
+) -> Vec<ServiceSize> {
+    let known = context
         .replica
         .read(|state| state.applications().get(&application).cloned());
     let services = known.iter().flat_map(|application| &application.services);
     let sizes = services.map(async |service| {
         let order = known.as_ref();
-        let order = order.map(|application| existing(application, service, means));
+        let order = order.map(|application| existing(application, service, context));
         let measure = async {
             let order = order?.ok()?;
             let measured = provider(&order).ok()?.size(order);
@@ -291,9 +286,9 @@ pub(crate) async fn sizes(application: ApplicationId, means: &ProviderContext) -
 pub(crate) async fn activity(
     application: ApplicationId,
     service: &ServiceName,
-    means: &ProviderContext,
+    context: &ClusterContext,
 ) -> io::Result<DatabaseActivity> {
-    let order = named(application, service, means)?;
+    let order = named(application, service, context)?;
     tokio::time::timeout(CONNECT_LIMIT, provider(&order)?.activity(order)).await?
 }
 
@@ -301,27 +296,27 @@ pub(crate) async fn activity(
 fn named(
     application: ApplicationId,
     service: &ServiceName,
-    means: &ProviderContext,
+    context: &ClusterContext,
 ) -> io::Result<ServiceRequest> {
-    let known = means
+    let known = context
         .replica
         .read(|state| state.applications().get(&application).cloned());
     let gone = || io::Error::new(io::ErrorKind::NotFound, "the service was deleted");
     let known = known.ok_or_else(gone)?;
     let mut services = known.services.iter();
     let service = services.find(|one| one.name == *service).ok_or_else(gone)?;
-    existing(&known, service, means)
+    existing(&known, service, context)
 }
 
 /// A request about an existing service.
 fn existing(
     application: &Application,
     service: &ServiceSpec,
-    means: &ProviderContext,
+    context: &ClusterContext,
 ) -> io::Result<ServiceRequest> {
-    let ProviderContext {
+    let ClusterContext {
         replica, sealer, ..
-    } = means;
+    } = context;
     let own = ManagedService {
         replica,
         sealer,
@@ -348,7 +343,7 @@ fn existing(
         is_own,
         told: Vec::new(),
         sealer: Arc::clone(sealer),
-        programs: Arc::clone(&means.programs),
+        programs: Arc::clone(&context.programs),
     })
 }
 

@@ -25,6 +25,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::quota::Quota;
+use crate::context::ClusterContext;
 use crate::one_off::OneOffs;
 
 /// Open connections in all. Each takes a descriptor that the router may need.
@@ -41,6 +42,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The state that all connections share.
 struct SshServer {
     config: Arc<Config>,
+    context: ClusterContext,
     one_offs: OneOffs,
     commands: Quota<PersonName>,
 }
@@ -48,12 +50,13 @@ struct SshServer {
 /// Serves SSH on `address`, if there is one, until `shutdown`. A failure does not stop the pacemaker.
 pub(crate) async fn serve(
     address: Option<SocketAddr>,
+    context: ClusterContext,
     one_offs: OneOffs,
     shutdown: CancellationToken,
 ) {
     if let Some(address) = address
         && let Some(Err(error)) = shutdown
-            .run_until_cancelled(listen(address, one_offs))
+            .run_until_cancelled(listen(address, context, one_offs))
             .await
     {
         tracing::error!(%address, %error, "could not serve SSH: free the port or change `ssh_port`, and restart the agent");
@@ -61,10 +64,10 @@ pub(crate) async fn serve(
     shutdown.cancelled().await;
 }
 
-async fn listen(address: SocketAddr, one_offs: OneOffs) -> io::Result<()> {
+async fn listen(address: SocketAddr, context: ClusterContext, one_offs: OneOffs) -> io::Result<()> {
     let listener = TcpListener::bind(address).await?;
     let mut config = Config::default();
-    config.keys = vec![keys::host_key(&one_offs.sealer)];
+    config.keys = vec![keys::host_key(&context.sealer)];
     config.methods = MethodSet::from(&[MethodKind::PublicKey][..]);
     // Clients try their keys in turn, and there is no password to guess.
     config.auth_rejection_time = Duration::ZERO;
@@ -73,6 +76,7 @@ async fn listen(address: SocketAddr, one_offs: OneOffs) -> io::Result<()> {
     config.max_channels = 2 * COMMANDS_PER_USER_MAX;
     let server = Arc::new(SshServer {
         config: Arc::new(config),
+        context,
         one_offs,
         commands: Quota::new(COMMANDS_PER_USER_MAX),
     });

@@ -18,9 +18,10 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::backups::BackupKeeper;
+use crate::context::ClusterContext;
 use crate::duties::{AttemptOutcome, Duty, propose_as_platform};
 use crate::raft::Proposer;
-use crate::services::{ProviderContext, password};
+use crate::services::password;
 
 /// The time limit for a server's response. A round that waits this long still fits into a lease twice.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(1);
@@ -37,7 +38,7 @@ const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(15);
 #[derive(Clone, Debug)]
 pub(crate) struct Standbys {
     pub(crate) proposer: Proposer,
-    pub(crate) means: ProviderContext,
+    pub(crate) context: ClusterContext,
     pub(crate) backups: BackupKeeper,
 }
 
@@ -77,11 +78,11 @@ impl Duty for Standbys {
 
     async fn attempt(&self, watch: &mut Watch) -> AttemptOutcome {
         let (
-            ProviderContext {
+            ClusterContext {
                 replica, sealer, ..
             },
             server,
-        ) = (&self.means, watch.server);
+        ) = (&self.context, watch.server);
         let round = replica.read(|state| {
             let known = state
                 .applications()
@@ -140,7 +141,7 @@ impl Standbys {
     fn has_archived(&self, watch: &mut Watch, served: ServiceReference, epoch: u64) -> bool {
         watch.archiving.take_if(|(begun, _)| *begun != epoch);
         let (_, task) = watch.archiving.get_or_insert_with(|| {
-let (backups, now) = (self.backups.clone(), self.means.replica.now());
+let (backups, now) = (self.backups.clone(), self.context.replica.now());
 let key = (served.application, served.service);
 (epoch, tokio::spawn(async move {
 let archived = tokio::time::timeout(ARCHIVE_TIMEOUT, contain(backups.archive_until(&key, now))).await;

@@ -25,6 +25,7 @@ use crate::blobs::{Blobs, CronLogs, Packages};
 use crate::certificates::{CertificateKeeper, RenewalInformation};
 use crate::cluster_backup::ScheduledBackups;
 use crate::config::Config;
+use crate::context::ClusterContext;
 use crate::crash_point::Crash;
 use crate::crons::{self, CronParts};
 use crate::crowded_disks::CrowdedDisks;
@@ -163,11 +164,19 @@ async fn start_with(
     let nodes = node_requests(&config)?;
     let pacemakers = pacemakers(&config, proposer, nodes.connections.clone());
     let blobs = open_blobs(&config.data_dir, identity, &pacemakers, metrics).await?;
-    let one_offs = one_offs(&config, replica, &nodes.connections);
+    let context = context(&config, replica);
+    let one_offs = one_offs(&config, &context, &nodes.connections);
     let (leader, leader_loop) = LeaderLoop::new(proposer, replica, metrics, &nodes.connections);
-    let links = (&group.peers, &nodes);
-    let members = members(&config, proposer, replica, links, &blobs.packages);
-    let cron_parts = cron_parts(&config, proposer, metrics, &blobs.cron_logs, &one_offs)?;
+    let (peers, fetches) = (group.peers.clone(), blobs.packages.fetches.clone());
+    let status = status_source(&config, &nodes);
+    let members = Members::new(
+        proposer.clone(),
+        Arc::clone(replica),
+        peers,
+        fetches,
+        status,
+    );
+
     let api = Arc::new(Api {
         proposer: proposer.clone(),
         replica: Arc::clone(replica),
@@ -191,7 +200,8 @@ async fn start_with(
         uses: TokenUses::default(),
         attempts: Attempts::default(),
         logins: Logins::default(),
-        image_updates: crate::images::ImageUpdates::new(proposer, &one_offs),
+        image_updates: crate::images::ImageUpdates::new(proposer, &context),
+        context,
         one_offs,
         certificates: Certificates::default(),
         node_key: config.node_key.clone(),
@@ -202,35 +212,27 @@ async fn start_with(
         parting: CancellationToken::new(),
     });
     let mut tasks = JoinSet::new();
+    let crons_sent = start_crons(&mut tasks, &config, &api)?;
     tasks.spawn(leader_loop.run(stop.clone()));
     start_duties(&mut tasks, &api, &stop);
-    let crons_sent = CancellationToken::new();
-    let sent = crons_sent.clone().drop_guard();
-    tasks.spawn(crons::run(cron_parts, stop.clone(), sent));
     tasks.spawn(members.run(stop.clone()));
-    tasks.spawn(ssh::serve(config.ssh, api.one_offs.clone(), stop.clone()));
+    let (context, one_offs) = (api.context.clone(), api.one_offs.clone());
+    tasks.spawn(ssh::serve(config.ssh, context, one_offs, stop.clone()));
     let running = group.spawn(&mut tasks, proposer, &stop);
     tasks.spawn(blobs.run(Arc::clone(replica), proposer.clone(), stop.clone()));
     let routes = http::routes(&api, config.manual);
-    let beginning = tokio::spawn(begin(config, Arc::clone(&api), stop.clone()));
-    let supervising = supervise(
-        proposer.clone(),
-        (tasks, crons_sent),
-        beginning,
-        (api.connections.clone(), api.parting.clone()),
-        stop,
-        running,
-    );
+
+    let role = RoleTasks { tasks, crons_sent };
     Ok(Running {
         routes,
         metrics: scraper::scraper(metrics.clone(), proposer, replica),
-        finished: tokio::spawn(supervising),
+        finished: tokio::spawn(supervise(config, api, role, running)),
     })
 }
 
 /// Starts the loops of the leader's duties, and the copying of logs, which every pacemaker does.
 fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
-    let (proposer, one_offs) = (&api.proposer, &api.one_offs);
+    let (proposer, context) = (&api.proposer, &api.context);
     let duties = DutyLoop {
         proposer: proposer.clone(),
         replica: Arc::clone(&api.replica),
@@ -238,9 +240,9 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
     };
     let logs = api.instance_logs.clone();
     tasks.spawn(logs.copy(proposer.clone(), stop.clone()));
-    let repositories = Repositories::new(proposer, one_offs);
+    let repositories = Repositories::new(proposer, context, &api.one_offs);
 
-    let services = ServiceDuty::new(proposer, one_offs.means(), &api.job_logs);
+    let services = ServiceDuty::new(proposer, context.clone(), &api.job_logs);
     tasks.spawn(duties.clone().run(services));
 
     tasks.spawn(duties.clone().run(api.image_updates.clone()));
@@ -288,7 +290,7 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
         proposer: proposer.clone(),
         sender: api.sender(),
     }));
-    let certificates = CertificateKeeper::new(proposer, one_offs);
+    let certificates = CertificateKeeper::new(proposer, context);
     tasks.spawn(duties.clone().run(RenewalInformation(certificates.clone())));
     tasks.spawn(duties.run(certificates));
 }
@@ -298,7 +300,7 @@ fn start_data_duties(tasks: &mut JoinSet<()>, api: &Api, duties: &DutyLoop) {
     let backups = api.backups();
     tasks.spawn(duties.clone().run(Standbys {
         proposer: api.proposer.clone(),
-        means: api.one_offs.means(),
+        context: api.context.clone(),
         backups: backups.clone(),
     }));
     tasks.spawn(duties.clone().run(JobProgress {
@@ -333,44 +335,36 @@ fn pacemakers(config: &Config, proposer: &Proposer, connections: Connections) ->
     Pacemakers::new(group, connections, &config.node_token)
 }
 
-fn members(
-    config: &Config,
-    proposer: &Proposer,
-    replica: &Arc<Replica>,
-    (peers, nodes): (&Peers, &NodeRequests),
-    packages: &Packages,
-) -> Members {
-    Members::new(
-        proposer.clone(),
-        Arc::clone(replica),
-        peers.clone(),
-        packages.fetches.clone(),
-        StatusSource {
-            data_dir: config.data_dir.clone(),
-            tls: config.tls.clone(),
-            version: config.version,
-            machines: Arc::new(MachineChecker::new(nodes.clone())),
-        },
-    )
+fn status_source(config: &Config, nodes: &NodeRequests) -> StatusSource {
+    StatusSource {
+        data_dir: config.data_dir.clone(),
+        tls: config.tls.clone(),
+        version: config.version,
+        machines: Arc::new(MachineChecker::new(nodes.clone())),
+    }
 }
 
-fn cron_parts(
+/// Returns a token that is canceled when, at a shutdown, all recorded runs have been sent.
+fn start_crons(
+    tasks: &mut JoinSet<()>,
     config: &Config,
-    proposer: &Proposer,
-    metrics: &Metrics,
-    logs: &CronLogs,
-    one_offs: &OneOffs,
-) -> Result<CronParts, Error> {
-    Ok(CronParts {
-        proposer: proposer.clone(),
-        replica: Arc::clone(&one_offs.replica),
-        one_offs: one_offs.clone(),
-        metrics: metrics.clone(),
+    api: &Api,
+) -> Result<CancellationToken, Error> {
+    let parts = CronParts {
+        proposer: api.proposer.clone(),
+        replica: Arc::clone(&api.replica),
+        context: api.context.clone(),
+        one_offs: api.one_offs.clone(),
+        metrics: api.metrics.clone(),
         wall: config.wall_clock,
-        logs: logs.clone(),
+        logs: api.cron_logs.clone(),
         crash: Crash(config.crash_at),
         incarnation: random_id()?,
-    })
+    };
+    let sent = CancellationToken::new();
+    let guard = sent.clone().drop_guard();
+    tasks.spawn(crons::run(parts, api.shutdown.clone(), guard));
+    Ok(sent)
 }
 
 async fn load_identity(config: &Config) -> Result<Identity, Error> {
@@ -429,15 +423,24 @@ async fn begin(config: Config, api: Arc<Api>, stop: CancellationToken) -> Result
     Ok(())
 }
 
+/// The tasks of the role.
+struct RoleTasks {
+    tasks: JoinSet<()>,
+
+    /// Canceled when all recorded cron runs have been sent.
+    crons_sent: CancellationToken,
+}
+
 /// Ends all tasks at a shutdown, or when one of them or Raft fails.
 async fn supervise(
-    proposer: Proposer,
-    (mut tasks, crons_sent): (JoinSet<()>, CancellationToken),
-    mut beginning: JoinHandle<Result<(), Error>>,
-    (connections, parting): (TaskTracker, CancellationToken),
-    stop: CancellationToken,
+    config: Config,
+    api: Arc<Api>,
+    role: RoleTasks,
     raft_thread: Arc<DropGuard>,
 ) -> Result<(), Error> {
+    let (proposer, stop) = (&api.proposer, &api.shutdown);
+    let mut tasks = role.tasks;
+    let mut beginning = tokio::spawn(begin(config, Arc::clone(&api), stop.clone()));
     let mut ended = tokio::select! {
         () = stop.cancelled() => Ok(()),
         error = proposer.failed() => {
@@ -449,7 +452,7 @@ async fn supervise(
     };
     stop.cancel();
     if ended.is_ok() {
-        let sent = tokio::time::timeout(CRONS_PATIENCE, crons_sent.cancelled());
+        let sent = tokio::time::timeout(CRONS_PATIENCE, role.crons_sent.cancelled());
         if sent.await.is_err() {
             tracing::warn!("the pacemaker is stopping: some recorded cron runs may not be sent");
         }
@@ -461,9 +464,9 @@ async fn supervise(
     while let Some(joined) = tasks.join_next().await {
         ended = ended.and_then(|()| joined.map_err(Error::Task));
     }
-    parting.cancel();
-    connections.close();
-    connections.wait().await;
+    api.parting.cancel();
+    api.connections.close();
+    api.connections.wait().await;
     proposer.stop().await;
     // Also dropped if the runtime ends before this task.
     drop(raft_thread);
@@ -475,15 +478,22 @@ fn early(joined: Result<Result<(), Error>, tokio::task::JoinError>) -> Result<()
     joined.map_err(Error::Task)?
 }
 
-fn one_offs(config: &Config, replica: &Arc<Replica>, nodes: &Connections) -> OneOffs {
-    OneOffs {
+fn context(config: &Config, replica: &Arc<Replica>) -> ClusterContext {
+    ClusterContext {
         replica: Arc::clone(replica),
         sealer: Arc::new(sealer(config)),
+        programs: config.data_dir.with_file_name("services").into(),
+    }
+}
+
+fn one_offs(config: &Config, context: &ClusterContext, nodes: &Connections) -> OneOffs {
+    OneOffs {
+        replica: Arc::clone(&context.replica),
+        sealer: Arc::clone(&context.sealer),
         nodes: nodes.clone(),
         node_token: Secret::new(config.node_token.clone()),
         routers: config.routers,
         tls: config.tls.clone(),
-        programs: config.data_dir.with_file_name("services").into(),
     }
 }
 

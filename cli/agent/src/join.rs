@@ -92,7 +92,7 @@ async fn ask(
                     tracing::warn!(
                         error = error_chain(&error),
                         endpoints = ?token.endpoints,
-                        "could not join the cluster: retrying for up to {} s",
+                        "could not join the cluster: retrying for up to {}s",
                         PATIENCE.as_secs()
                     );
                 }

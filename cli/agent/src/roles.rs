@@ -115,7 +115,7 @@ impl Roles {
         };
         match tokio::time::timeout(limit, all).await {
             Ok(result) => result,
-            Err(_) => anyhow::bail!("the roles did not stop within {} ms", limit.as_millis()),
+            Err(_) => anyhow::bail!("the roles did not stop within {}ms", limit.as_millis()),
         }
     }
 }

@@ -47,7 +47,7 @@ pub(crate) async fn is_machine_stopping() -> bool {
 pub(crate) async fn drain(node: &RunningNode) {
     tracing::info!("the machine is shutting down");
     let drained = timeout(DRAIN_LIMIT, wait_for_drain(node)).await;
-    let too_long = |_| Err(format!("it took more than {} s", DRAIN_LIMIT.as_secs()));
+    let too_long = |_| Err(format!("it took more than {}s", DRAIN_LIMIT.as_secs()));
     if let Err(error) = drained.unwrap_or_else(too_long) {
         tracing::warn!(error, "could not drain this node before its shutdown");
     }

@@ -56,8 +56,7 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     let (client, output) = (&connection.client, connection.output);
     let Some(zone) = arguments.zone.clone() else {
-        let zones = client.get(&LIST, (), &NoQuery {}).await;
-        let zones = zones.map_err(connection.failed(LIST.action))?;
+        let zones = connection.get(&LIST, (), &LIST.action).await?;
         let rows = zones
             .iter()
             .map(|one| vec![one.zone.clone(), one.provider.clone()]);

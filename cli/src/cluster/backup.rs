@@ -13,6 +13,7 @@ use common::api::NoQuery;
 use common::api::cluster_backups::{
     ClusterBackupRequest, ClusterBackupsView, DOWNLOAD, END_SCHEDULE, LIST, ORDER,
 };
+use common::size::ByteSize;
 use common::time::Span;
 use futures_util::StreamExt as _;
 use pacemaker::ClusterBackup;
@@ -22,7 +23,6 @@ use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
 use crate::login::Secrets;
 use crate::output::{ago, table};
-use crate::progress::bytes;
 use crate::service::write_out;
 use crate::value::{self, STANDARD_STREAM, Time};
 
@@ -101,10 +101,9 @@ pub(super) async fn run(
         }
         None if arguments.list => {}
         None if arguments.every == Some(OFF) => {
-            let ended = client
-                .change(&END_SCHEDULE, (), &(), Some(&idempotency_key()?))
-                .await;
-            ended.map_err(connection.failed(END_SCHEDULE.action))?;
+            connection
+                .change(&END_SCHEDULE, (), &(), &END_SCHEDULE.action)
+                .await?;
         }
         None => order(connection, arguments).await?,
     }
@@ -147,7 +146,7 @@ async fn download(
         format!(
             "Wrote and checked {} ({}). Keep it private: it has the key to all secrets.\n{}",
             path.display(),
-            bytes(size),
+            ByteSize(size),
             missing_packages(&backup).unwrap_or_default()
         )
     })
@@ -180,11 +179,7 @@ async fn order(connection: &Connection, arguments: &BackupArguments) -> Result<(
         every: arguments.every,
     };
     services::prepare(connection, arguments).await?;
-    let ordered = connection
-        .client
-        .change(&ORDER, (), &request, Some(&idempotency_key()?))
-        .await;
-    ordered.map_err(connection.failed(DOING))?;
+    connection.change(&ORDER, (), &request, DOING).await?;
     connection.progress.spin("uploading the backup …");
     let mut polls = tokio::time::interval(POLL_INTERVAL);
     loop {
@@ -200,15 +195,14 @@ async fn order(connection: &Connection, arguments: &BackupArguments) -> Result<(
 }
 
 async fn view(connection: &Connection) -> Result<ClusterBackupsView, CommandError> {
-    let view = connection.client.get(&LIST, (), &NoQuery {}).await;
-    view.map_err(connection.failed(LIST.action))
+    connection.get(&LIST, (), &LIST.action).await
 }
 
 fn in_words(view: &ClusterBackupsView) -> String {
     let rows = view
         .backups
         .iter()
-        .map(|one| vec![ago(one.at), bytes(one.size), one.url.clone()]);
+        .map(|one| vec![ago(one.at), ByteSize(one.size).to_string(), one.url.clone()]);
     let schedule = view.every.map_or_else(
         || "No backups are scheduled.".to_owned(),
         |every| format!("A backup is made every {}.", every.rounded()),

@@ -2,19 +2,18 @@
 
 use common::api::NoQuery;
 use common::api::disks::{ApplicationDisk, NodeDisk, USAGE};
+use common::size::ByteSize;
 
 use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::output::table;
-use crate::progress::bytes;
 
 /// The commands that free the space in each column.
 const ADVICE: &str = "To free space: `pm service shell` for data, `pm service backup --delete` for backups and replaced \
 data, and `pm delete` for an application. On a disk that is over 80 % full, old versions are dropped automatically.\n";
 
 pub(super) async fn run(connection: &Connection) -> Result<(), CommandError> {
-    let disks = connection.client.get(&USAGE, (), &NoQuery {}).await;
-    let disks = disks.map_err(connection.failed(USAGE.action))?;
+    let disks = connection.get(&USAGE, (), &USAGE.action).await?;
     connection.output.result(&disks, |disks| {
         let nodes: Vec<String> = disks.iter().map(of_node).collect();
         format!("{}\n{ADVICE}", nodes.join("\n"))
@@ -36,10 +35,10 @@ fn of_node(disk: &NodeDisk) -> String {
     let mut text = format!(
         "{name}: {} % full, {} free; applications take {}, the platform {}, other programs {}\n",
         disk.fill.percent(),
-        bytes(disk.fill.free),
-        bytes(applications),
-        bytes(disk.platform),
-        bytes(others),
+        ByteSize(disk.fill.free),
+        ByteSize(applications),
+        ByteSize(disk.platform),
+        ByteSize(others),
     );
     if !disk.applications.is_empty() {
         let header = [
@@ -70,7 +69,7 @@ fn row(one: &ApplicationDisk) -> Vec<String> {
         if size == 0 {
             "-".to_owned()
         } else {
-            bytes(size)
+            ByteSize(size).to_string()
         }
     });
     [one.workspace.to_string(), one.name.to_string()]

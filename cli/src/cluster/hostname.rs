@@ -32,14 +32,14 @@ pub(super) async fn run(
         set(connection, hostname).await?;
     }
     if let Some(former) = &arguments.forget {
-        let once = idempotency_key()?;
-        let forgotten =
-            connection
-                .client
-                .change(&FORGET_HOSTNAME, former.clone(), &(), Some(&once));
-        forgotten
-            .await
-            .map_err(connection.failed(format!("forget the hostname `{former}`")))?;
+        connection
+            .change(
+                &FORGET_HOSTNAME,
+                former.clone(),
+                &(),
+                &format!("forget the hostname `{former}`"),
+            )
+            .await?;
     }
     let view = connection.client.cluster().await;
     let ClusterView {
@@ -63,10 +63,12 @@ pub(crate) async fn set(
     connection: &Connection,
     hostname: &HostPattern,
 ) -> Result<(), CommandError> {
-    let once = idempotency_key()?;
-    let set = connection
-        .client
-        .change(&SET_HOSTNAME, hostname.clone(), &(), Some(&once));
-    set.await
-        .map_err(connection.failed(format!("change the cluster's hostname to `{hostname}`")))
+    connection
+        .change(
+            &SET_HOSTNAME,
+            hostname.clone(),
+            &(),
+            &format!("change the cluster's hostname to `{hostname}`"),
+        )
+        .await
 }

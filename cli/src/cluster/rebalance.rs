@@ -30,10 +30,7 @@ pub(super) async fn run(
     connection: &Connection,
     arguments: &RebalanceArguments,
 ) -> Result<(), CommandError> {
-    let plan = async || {
-        let moves = connection.client.get(&PLAN, (), &NoQuery {}).await;
-        moves.map_err(connection.failed(PLAN.action))
-    };
+    let plan = async || connection.get(&PLAN, (), &PLAN.action).await;
     let mut moves = plan().await?;
     if !arguments.dry_run {
         // Each move is planned again, because instances may have written files or grown in the meantime.
@@ -73,21 +70,12 @@ async fn carry_out(
         instance: one.instance,
         to: one.to,
     };
-    let key = idempotency_key()?;
-    let started = connection
-        .client
-        .change(&START, (), &request, Some(&key))
-        .await;
-    started.map_err(connection.failed(doing))?;
+    connection.change(&START, (), &request, &doing).await?;
     let mut looks = tokio::time::interval(LOOK_INTERVAL);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let until = Instant::now() + MOVE_PATIENCE;
     while looks.tick().await < until {
-        let view = connection
-            .client
-            .get(&VIEW, one.application, &NoQuery {})
-            .await;
-        let view = view.map_err(connection.failed(doing))?;
+        let view = connection.get(&VIEW, one.application, &doing).await?;
         let types = view
             .versions
             .iter()

@@ -2,13 +2,11 @@
 
 use common::api::{ClusterStatus, MemberView};
 use common::id::NodeId;
+use common::size::ByteSize;
 
 use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::output::{in_future, table, word};
-
-/// The unit in which disk space is shown, in bytes.
-const GIGABYTE: u64 = 1_000_000_000;
 
 /// Shows the status. Problems have their own exit code, so that scripts can tell them from a failed request.
 pub(crate) async fn run(connection: &Connection) -> Result<(), CommandError> {
@@ -103,7 +101,7 @@ fn row(member: &MemberView) -> Vec<String> {
         member.lag.map_or_else(unknown, |lag| lag.to_string()),
         member
             .disk_available
-            .map_or_else(unknown, |bytes| format!("{} GB", bytes / GIGABYTE)),
+            .map_or_else(unknown, |bytes| ByteSize(bytes).to_string()),
         member.certificate_expires.map_or_else(unknown, in_future),
         program(member).unwrap_or_else(unknown),
         member.api.clone(),
@@ -154,7 +152,7 @@ mod tests {
                 is_leader: true,
                 is_reachable: true,
                 lag: None,
-                disk_available: Some(5 * GIGABYTE),
+                disk_available: Some(5 << 30),
                 certificate_expires: None,
                 release: Some("0.1.0".to_owned()),
                 known_release: Some(ProtocolVersion::FIRST),

@@ -52,12 +52,8 @@ pub(super) async fn add(
         timezone: arguments.timezone.clone(),
         timeout: arguments.timeout.clone(),
     };
-    let key = idempotency_key()?;
-    let added = connection
-        .client
-        .change(&ADD, view.id, &request, Some(&key));
     let doing = format!("add cron `{name}` to `{application}`");
-    added.await.map_err(connection.failed(doing))?;
+    connection.change(&ADD, view.id, &request, &doing).await?;
     let result = serde_json::json!({ "cron": name, "added": true });
     connection.output.result(&result, |_| {
         format!(
@@ -73,12 +69,10 @@ pub(super) async fn remove(
 ) -> Result<(), CommandError> {
     let view = connection.application(application).await?;
     let request = CronRequest { cron: name.clone() };
-    let key = idempotency_key()?;
-    let removed = connection
-        .client
-        .change(&REMOVE, view.id, &request, Some(&key));
     let doing = format!("remove cron `{name}` of `{application}`");
-    removed.await.map_err(connection.failed(doing))?;
+    connection
+        .change(&REMOVE, view.id, &request, &doing)
+        .await?;
     let result = serde_json::json!({ "cron": name, "removed": true });
     let text = format!("Removed cron `{name}` of `{application}`.");
     connection.output.result(&result, |_| text)

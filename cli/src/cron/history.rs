@@ -9,7 +9,7 @@ use host::printable;
 use crate::connection::Connection;
 use crate::cron::point_to_list;
 use crate::error::CommandError;
-use crate::output::{table, took, word};
+use crate::output::{table, word};
 use crate::status::optional;
 use crate::value;
 
@@ -95,8 +95,8 @@ fn row(run: &CronRunView) -> Vec<String> {
         printable(&run.cron),
         scheduled(run),
         word(&run.state),
-        late(run).map_or_else(|| "-".to_owned(), took),
-        run.duration.map_or_else(|| "-".to_owned(), took),
+        late(run).map_or_else(|| "-".to_owned(), Span::rounded),
+        run.duration.map_or_else(|| "-".to_owned(), Span::rounded),
         run.attempts.to_string(),
         optional(run.version.as_ref()),
         optional(run.instance.as_ref()),

@@ -13,7 +13,6 @@ use crate::connection::{Connection, idempotency_key};
 use crate::cron::{CronTarget, point_to_list, read_log};
 use crate::error::{CommandError, code};
 use crate::follow::INTERRUPTED;
-use crate::output::took;
 use crate::suggestion::{typed, typed_application};
 
 /// Arguments of `pm cron run`.
@@ -140,7 +139,7 @@ fn human(run: &CronRunView, answer: &str) -> String {
         run.id,
         run.cron,
         run.duration
-            .map_or_else(String::new, |span| format!(" in {}", took(span))),
+            .map_or_else(String::new, |span| format!(" in {}", span.rounded())),
         run.instance
             .map_or_else(String::new, |instance| format!(" on instance {instance}")),
     );

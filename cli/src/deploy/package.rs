@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use common::application::{Program, VersionSpec};
 use common::assignment::PackageReference;
 use common::id::ApplicationName;
+use common::size::ByteSize;
 use package::{Contents, GitIgnored, LeftOut, PMIGNORE, PackError};
 use static_site::unclear_access;
 
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::manifest::Manifest;
-use crate::progress::bytes;
 use crate::revision;
 use crate::temporary::TemporaryFile;
 
@@ -165,7 +165,7 @@ fn sent_anyway(ignored: &GitIgnored) -> String {
     format!(
         "{} ({}{files}) is deployed although git ignores it; to leave it out, add `{}` to {PMIGNORE}",
         ignored.path.display(),
-        bytes(ignored.bytes),
+        ByteSize(ignored.bytes),
         ignored.pattern,
     )
 }

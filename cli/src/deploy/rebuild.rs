@@ -22,15 +22,13 @@ pub(super) async fn run(
         pull: arguments.pull,
         promote: !arguments.no_promote,
     };
-    let ask = async || {
-        let key = idempotency_key()?;
-        Ok(connection
-            .client
-            .change(&REBUILD, before.id, &request, Some(&key))
-            .await)
+    let send = async || {
+        connection
+            .change(&REBUILD, before.id, &request, &doing)
+            .await
     };
-    let started = in_turn(connection, &name, ask).await?;
-    let started = match (started.map_err(connection.failed(&doing)), before.current) {
+    let started = in_turn(connection, &name, send).await;
+    let started = match (started, before.current) {
         (Err(error), Some(version)) if error.code == code::UNCHANGED => {
             let result = serde_json::json!({ "application": name, "version": version, "job": null, "urls": before.urls });
             return connection.output.result(&result, |_| {

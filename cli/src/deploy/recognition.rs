@@ -65,11 +65,7 @@ pub(super) async fn fit_runtimes(
         return Ok(manifest);
     }
     let doing = deploying(&arguments.directory);
-    let runtimes = connection
-        .client
-        .get(&runtimes::LIST, (), &NoQuery {})
-        .await;
-    let runtimes = runtimes.map_err(connection.failed(&doing))?;
+    let runtimes = connection.get(&runtimes::LIST, (), &doing).await?;
     let before = find(connection, &manifest.checked.spec.application).await?;
     let approach = arguments
         .approach

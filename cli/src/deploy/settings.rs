@@ -69,11 +69,7 @@ pub(super) async fn import(
             application: name.clone(),
             changes,
         };
-        let changed = connection
-            .client
-            .change(&CHANGE, (), &request, Some(&idempotency_key()?))
-            .await;
-        changed.map_err(connection.failed(doing))?;
+        connection.change(&CHANGE, (), &request, &doing).await?;
     }
     Ok(())
 }

@@ -68,7 +68,13 @@ impl Start<'_> {
         let once = async || {
             self.check_current(request).await?;
             let key = idempotency_key()?;
-            Ok(self.connection.client.deploy(request, &key).await)
+            match self.connection.client.deploy(request, &key).await {
+                // The caller recovers from these two.
+                Err(error) if is_unknown_key(&error) || is_unknown_package(&error) => {
+                    Ok(Err(error))
+                }
+                result => result.map(Ok).map_err(self.connection.failed(self.doing)),
+            }
         };
         in_turn(self.connection, self.application, once).await
     }

@@ -23,7 +23,7 @@ pub(crate) async fn ask(router: &str, url: &str) -> Result<u16, CommandError> {
         Ok(Err(error)) => return Err(failed(error.to_string())),
         Err(_) => {
             return Err(failed(format!(
-                "no response within {} s",
+                "no response within {}s",
                 ANSWER_LIMIT.as_secs()
             )));
         }

@@ -62,10 +62,8 @@ pub(crate) async fn run(
 ) -> Result<(), CommandError> {
     let doing = format!("drain node {node}");
     connection
-        .client
-        .change(&DRAIN, node, &(), Some(&idempotency_key()?))
+        .change(&DRAIN, node, &(), &doing)
         .await
-        .map_err(connection.failed(doing.clone()))
         .map_err(point_to_list)?;
     let mut seen = view(connection, node, &doing).await?;
     for data in &seen.data {
@@ -176,7 +174,7 @@ async fn follow(
         } else if changed.elapsed() > STANDSTILL {
             changed = Instant::now();
             connection.progress.line(&format!(
-                "no progress for {} s: check that another node can take the instances. `pm why APP` shows what an application is waiting for, and `pm node undrain {node}` cancels this",
+                "no progress for {}s: check that another node can take the instances. `pm why APP` shows what an application is waiting for, and `pm node undrain {node}` cancels this",
                 STANDSTILL.as_secs()
             ));
         }

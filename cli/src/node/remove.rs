@@ -2,6 +2,7 @@
 
 use common::api::nodes::{READMIT, StoredData};
 use common::id::NodeId;
+use common::size::ByteSize;
 use serde_json::json;
 
 use super::{point_to_list, view};
@@ -9,7 +10,6 @@ use crate::confirm;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandError;
 use crate::output::{ago, table};
-use crate::progress::bytes;
 
 pub(super) async fn run(
     connection: &Connection,
@@ -61,7 +61,7 @@ fn only_copies(node: NodeId, data: &[StoredData]) -> String {
             (Some(copy), _) => {
                 format!("{} ({})", copy.at.map(ago).unwrap_or_default(), copy.name())
             }
-            (None, Some(backup)) => format!("{} ({})", ago(backup.at), bytes(backup.size)),
+            (None, Some(backup)) => format!("{} ({})", ago(backup.at), ByteSize(backup.size)),
             (None, None) => "none".to_owned(),
         };
         let application = format!("{} in {}", one.application, one.workspace);
@@ -75,11 +75,9 @@ fn only_copies(node: NodeId, data: &[StoredData]) -> String {
 
 /// Readmits a removed node, with its data.
 pub(super) async fn undo(connection: &Connection, node: NodeId) -> Result<(), CommandError> {
-    let key = idempotency_key()?;
-    let readmitted = connection.client.change(&READMIT, node, &(), Some(&key));
-    readmitted
-        .await
-        .map_err(connection.failed(format!("readmit node {node}")))?;
+    connection
+        .change(&READMIT, node, &(), &format!("readmit node {node}"))
+        .await?;
     connection
         .output
         .result(&json!({ "readmitted": node }), |_| {

@@ -38,23 +38,17 @@ pub(super) async fn run(
     arguments: &PromoteArguments,
 ) -> Result<(), CommandError> {
     let (name, version) = (&arguments.application, arguments.release);
-    let (client, id, key) = (
-        &connection.client,
-        connection.application(name).await?.id,
-        idempotency_key()?,
-    );
-    let act = |action| client.change(&ACT_ON_VERSION, (id, version, action), &(), Some(&key));
+    let id = connection.application(name).await?.id;
+    let doing = format!("promote release r{version} of `{name}`");
+    let act = |step| connection.change(&ACT_ON_VERSION, (id, version, step), &(), &doing);
     let started = match arguments.weight {
-        0 => act(VersionAction::Stop).await,
-        100 => act(VersionAction::Promote).await,
+        0 => act(VersionAction::Stop).await?,
+        100 => act(VersionAction::Promote).await?,
         percent => {
-            client
-                .change(&WEIGH, id, &Weight { version, percent }, Some(&key))
-                .await
+            let weight = Weight { version, percent };
+            connection.change(&WEIGH, id, &weight, &doing).await?
         }
     };
-    let doing = format!("promote release r{version} of `{name}`");
-    let started = started.map_err(connection.failed(&doing))?;
     finish(connection, &started, &doing, arguments.detach).await?;
     for line in connection.application(name).await?.routing {
         connection.progress.line(&line);

@@ -102,9 +102,7 @@ pub(super) async fn run(
         keys,
         hook_secret: hook_secret.clone().map(Secret::new),
     };
-    let key = idempotency_key()?;
-    let asked = connection.client.change(&CONNECT, (), &request, Some(&key));
-    let view = asked.await.map_err(connection.failed(doing))?;
+    let view = connection.change(&CONNECT, (), &request, &doing).await?;
     let id = view.application;
     let connected = ConnectOutput {
         view,

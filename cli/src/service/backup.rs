@@ -11,6 +11,7 @@ use common::api::services::{
     BACK_UP, BackupPlan, DELETE_BACKUP, DOWNLOAD, OrderAccepted, OrderView, PLAN, PlanRequest,
 };
 use common::id::{ApplicationId, JobId, ServiceName};
+use common::size::ByteSize;
 use host::printable;
 use serde_json::json;
 use tokio::time::Instant;
@@ -19,7 +20,6 @@ use super::transfer::write_out;
 use super::{ServiceTarget, find};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
-use crate::progress::bytes;
 use crate::value;
 
 /// Arguments of `pm service backup`.
@@ -81,8 +81,7 @@ pub(super) async fn run(
     }
     if let Some(number) = arguments.delete {
         let one = (application.id, service.name.clone(), number);
-        let deleted = client.change(&DELETE_BACKUP, one, &(), Some(&key)).await;
-        deleted.map_err(connection.failed(doing))?;
+        connection.change(&DELETE_BACKUP, one, &(), &doing).await?;
         return connection
             .output
             .result(&json!({ "deleted": number }), |_| {
@@ -138,7 +137,7 @@ pub(super) fn describe_newest(service: &ServiceView) -> String {
         "Made backup {} of `{}` ({}).{}",
         backup.number,
         service.name,
-        bytes(backup.size),
+        ByteSize(backup.size),
         consistency.unwrap_or_default()
     )
 }
@@ -149,13 +148,13 @@ async fn schedule(
     plan: Option<BackupPlan>,
     doing: String,
 ) -> Result<(), CommandError> {
-    let (service, key, request) = (names.1.clone(), idempotency_key()?, PlanRequest { plan });
-    let planned = connection.client.change(&PLAN, names, &request, Some(&key));
-    planned.await.map_err(connection.failed(doing))?;
+    let service = names.1.clone();
+    let request = PlanRequest { plan };
+    connection.change(&PLAN, names, &request, &doing).await?;
     connection.output.result(&plan, |plan| match plan {
         Some(BackupPlan { hours, keep }) => {
             format!(
-                "`{service}` is backed up every {hours} h, and the last {keep} backups are kept."
+                "`{service}` is backed up every {hours}h, and the last {keep} backups are kept."
             )
         }
         None => format!("Stopped the scheduled backups of `{service}`."),
@@ -170,12 +169,11 @@ pub(super) async fn make_temporary(
 ) -> Result<u64, CommandError> {
     let doing = format!("back up `{service}`");
     wait_for_backup(connection, (application, service), &doing).await?;
-    let (names, key) = ((application, service.clone()), idempotency_key()?);
+    let names = (application, service.clone());
     let request = TemporaryRequest { occasion };
     let accepted = connection
-        .client
-        .change(&TEMPORARY, names, &request, Some(&key));
-    let accepted = accepted.await.map_err(connection.failed(&doing))?;
+        .change(&TEMPORARY, names, &request, &doing)
+        .await?;
     let backups = follow(connection, (application, service), accepted, &doing)
         .await?
         .backups;
@@ -246,8 +244,11 @@ pub(super) async fn wait_until(
 ) -> Result<ServiceView, CommandError> {
     let mut is_spinning = false;
     loop {
-        let view = connection.client.get(&VIEW, application, &NoQuery {}).await;
-        let mut services = view.map_err(connection.failed(doing))?.services.into_iter();
+        let mut services = connection
+            .get(&VIEW, application, &doing)
+            .await?
+            .services
+            .into_iter();
         let service = services.find(|one| one.name == *service);
         let service = service
             .ok_or_else(|| CommandError::new(code::FAILED, doing, "the service was deleted"))?;

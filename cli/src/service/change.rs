@@ -88,9 +88,7 @@ pub(super) async fn create(
         plugin: plugin.clone(),
     };
     new_application::mention(connection, name).await;
-    let key = idempotency_key()?;
-    let added = connection.client.change(&ADD, (), &request, Some(&key));
-    let added = added.await.map_err(connection.failed(doing.clone()))?;
+    let added = connection.change(&ADD, (), &request, &doing).await?;
     if let Some(started) = &added.job {
         return finish(connection, started, &doing, false).await;
     }
@@ -121,12 +119,7 @@ pub(super) async fn attach(
     let application = connection.application(name).await?;
     let doing = format!("attach the service `{service}` to `{name}`");
     let names = (application.id, service.clone());
-    let key = idempotency_key()?;
-    let started = connection
-        .client
-        .change(&ATTACH, names, &body, Some(&key))
-        .await;
-    let started = started.map_err(connection.failed(doing.clone()))?;
+    let started = connection.change(&ATTACH, names, &body, &doing).await?;
     finish(connection, &started, &doing, false).await
 }
 
@@ -140,12 +133,7 @@ pub(super) async fn detach(
     let application = connection.application(name).await?;
     let doing = format!("detach `{service}` from `{name}`");
     let names = (application.id, service.clone());
-    let key = idempotency_key()?;
-    let started = connection
-        .client
-        .change(&DETACH, names, &(), Some(&key))
-        .await;
-    let started = started.map_err(connection.failed(doing.clone()))?;
+    let started = connection.change(&DETACH, names, &(), &doing).await?;
     finish(connection, &started, &doing, false).await
 }
 
@@ -195,9 +183,8 @@ pub(super) async fn delete(
     } else {
         &REMOVE
     };
-    let (names, key) = ((application.id, service.clone()), idempotency_key()?);
-    let deleted = connection.client.change(endpoint, names, &(), Some(&key));
-    deleted.await.map_err(connection.failed(doing))?;
+    let names = (application.id, service.clone());
+    connection.change(endpoint, names, &(), &doing).await?;
     connection.output.result(&json!({}), |_| {
         let kept = has_backup.then(|| {
             format!(" A final backup is kept for a week: add `{service}` again, and restore the backup that `pm service show {} {service}` then lists.", typed_application(&application))
@@ -221,11 +208,6 @@ pub(super) async fn rotate(
     let doing = format!("change the password of a service of `{name}`");
     let (application, service) = find(connection, target, &doing).await?;
     let names = (application.id, service.name);
-    let key = idempotency_key()?;
-    let started = connection
-        .client
-        .change(&ROTATE, names, &(), Some(&key))
-        .await;
-    let started = started.map_err(connection.failed(doing.clone()))?;
+    let started = connection.change(&ROTATE, names, &(), &doing).await?;
     finish(connection, &started, &doing, false).await
 }

@@ -33,10 +33,7 @@ pub(super) async fn run(
         ..RestoreRequest::default()
     };
     let names = (application.id, name.clone());
-    let key = idempotency_key()?;
-    let client = &connection.client;
-    let started = client.change(&RESTORE, names, &request, Some(&key)).await;
-    started.map_err(connection.failed(doing))?;
+    connection.change(&RESTORE, names, &request, &doing).await?;
     connection.output.result(&json!({ "empty": name }), |_| {
         format!("Starting `{}` with an empty `{name}`.", application.name)
     })

@@ -9,6 +9,7 @@ use common::api::services::{OrderView, SIZES};
 use common::api::standby::{ACTIVITY, DatabaseActivity};
 use common::api::{ApplicationView, NoQuery};
 use common::id::{ApplicationName, ServiceName};
+use common::size::ByteSize;
 use futures_util::future::join_all;
 use host::printable;
 use serde::Serialize;
@@ -17,7 +18,6 @@ use super::{ServiceTarget, find, recover};
 use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::output::{ago, table, until};
-use crate::progress::bytes;
 use crate::suggestion::{typed_application, typed_in};
 
 /// How much each service has, where its server says so.
@@ -79,7 +79,7 @@ async fn sizes(connection: &Connection, application: &ApplicationView) -> Sizes 
 fn row(application: &ApplicationView, service: &ServiceView, sizes: &Sizes) -> Vec<String> {
     let size = sizes
         .get(&service.name)
-        .map_or_else(String::new, |size| bytes(*size));
+        .map_or_else(String::new, |size| ByteSize(*size).to_string());
     let mut backups = service.backups.iter();
     let last = backups.find(|backup| backup.expires.is_none());
     let has_failed = service
@@ -162,12 +162,12 @@ fn in_words(application: &ApplicationView, shown: &ServiceOutput) -> String {
     )];
     lines.extend(server_lines(application, service));
     if let Some(size) = size {
-        lines.push(format!("size     {}", bytes(*size)));
+        lines.push(format!("size     {}", ByteSize(*size)));
     }
     lines.extend(activity.iter().flat_map(activity_lines));
     lines.push(match service.plan {
         Some(plan) => format!(
-            "backups  every {} h, the last {} are kept",
+            "backups  every {}h, the last {} are kept",
             plan.hours, plan.keep
         ),
         None => "backups  not scheduled".to_owned(),
@@ -192,7 +192,7 @@ fn in_words(application: &ApplicationView, shown: &ServiceOutput) -> String {
         vec![
             backup.number.to_string(),
             ago(backup.at),
-            bytes(backup.size),
+            ByteSize(backup.size).to_string(),
             backup.origin(),
             backup.expires.map(until).unwrap_or_default(),
         ]
@@ -267,7 +267,7 @@ fn activity_lines(activity: &DatabaseActivity) -> Vec<String> {
     lines.extend(
         activity
             .lag_bytes
-            .map(|lag| format!("lag      the standby has {} left to apply", bytes(lag))),
+            .map(|lag| format!("lag      the standby has {} left to apply", ByteSize(lag))),
     );
     for session in &activity.slow {
         let label = if session.blocked_by.is_empty() {

@@ -49,13 +49,8 @@ pub(super) async fn run(
         confirm::ask(&happens, name.as_str(), &doing, &sure)?;
     }
     let names = (application.id, name.clone());
-    let key = idempotency_key()?;
     let body = MoveRequest { node: to };
-    let accepted = connection
-        .client
-        .change(&MOVE, names, &body, Some(&key))
-        .await;
-    let accepted = accepted.map_err(connection.failed(doing.clone()))?;
+    let accepted = connection.change(&MOVE, names, &body, &doing).await?;
     show_job(connection, accepted.job, &doing).await?;
     follow(connection, (application.id, name), accepted, &doing).await?;
     connection.output.result(&json!({ "node": to }), |_| {

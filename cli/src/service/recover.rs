@@ -6,6 +6,7 @@ use common::api::NoQuery;
 use common::api::applications::{ApplicationView, ServiceView};
 use common::api::recovery::{ARCHIVE, ArchiveView, RECOVER, RecoverRequest, RecoveryWindow};
 use common::manifest::service::POSTGRES;
+use common::size::ByteSize;
 use common::time::Timestamp;
 use jiff::Zoned;
 use jiff::civil::{DateTime, Time};
@@ -16,7 +17,6 @@ use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
 use crate::output::ago;
 use crate::output::local;
-use crate::progress::bytes;
 
 /// The word for the latest time that can be recovered.
 const LATEST: &str = "latest";
@@ -31,11 +31,8 @@ pub(super) async fn run(
 ) -> Result<u64, CommandError> {
     let doing = format!("recover a service of `{}`", application.name);
     let failed = |why: String| CommandError::new(code::FAILED, &doing, why);
-    let (client, names) = (&connection.client, (application.id, service.name.clone()));
-    let look = async || {
-        let archive = client.get(&ARCHIVE, names.clone(), &NoQuery {}).await;
-        archive.map_err(connection.failed(&doing))
-    };
+    let names = (application.id, service.name.clone());
+    let look = async || connection.get(&ARCHIVE, names.clone(), &doing).await;
     let archive = look().await?;
     let Some(last) = archive.windows.last() else {
         let error = failed(archive.unavailable.unwrap_or_default());
@@ -50,9 +47,10 @@ pub(super) async fn run(
         let error = failed(format!("its archive does not contain {}", local(to)));
         return Err(error.next(format!("choose a time {}", in_words(&archive.windows))));
     }
-    let (request, key) = (RecoverRequest { to }, idempotency_key()?);
-    let accepted = client.change(&RECOVER, names.clone(), &request, Some(&key));
-    accepted.await.map_err(connection.failed(&doing))?;
+    let request = RecoverRequest { to };
+    connection
+        .change(&RECOVER, names.clone(), &request, &doing)
+        .await?;
     let progress = &connection.progress;
     progress.line(&format!(
         "Recovering `{}` as it was at {} ({}).",
@@ -101,7 +99,7 @@ pub(super) async fn archive(
 /// The lines about an archive in `pm service show`.
 pub(super) fn in_lines(archive: &ArchiveView) -> Vec<String> {
     let state = archive.unavailable.clone().unwrap_or_else(|| {
-        let (size, windows) = (bytes(archive.bytes), in_words(&archive.windows));
+        let (size, windows) = (ByteSize(archive.bytes), in_words(&archive.windows));
         format!("{size}; `restore --to` takes any time {windows}")
     });
     let failure = archive

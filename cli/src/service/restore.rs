@@ -272,11 +272,8 @@ pub(crate) async fn order(
     doing: &str,
 ) -> Result<ServiceView, CommandError> {
     wait_for_backup(connection, (application.id, service), doing).await?;
-    let (names, key) = ((application.id, service.clone()), idempotency_key()?);
-    let accepted = connection
-        .client
-        .change(&RESTORE, names, request, Some(&key));
-    let accepted = accepted.await.map_err(connection.failed(doing))?;
+    let names = (application.id, service.clone());
+    let accepted = connection.change(&RESTORE, names, request, &doing).await?;
     let job = accepted.job;
     show_job(connection, job, doing).await?;
     let after = follow(connection, (application.id, service), accepted, doing).await?;
@@ -296,12 +293,9 @@ async fn restart(
     application: &ApplicationView,
 ) -> Result<(), CommandError> {
     let doing = format!("restart `{}` after the restore", application.name);
-    let key = idempotency_key()?;
     let started = connection
-        .client
-        .change(&RESTART, application.id, &(), Some(&key))
-        .await;
-    let started = started.map_err(connection.failed(doing.clone()))?;
+        .change(&RESTART, application.id, &(), &doing)
+        .await?;
     crate::follow::follow(connection, started.job, &doing)
         .await
         .map(|_| ())

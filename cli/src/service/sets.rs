@@ -96,15 +96,13 @@ pub(super) async fn restore(
     }
     wait_for_backups(connection, &application, &action).await?;
     let accepted = connection
-        .client
         .change(
             &RESTORE_SET,
             application.id,
             &RestoreSetRequest { set },
-            Some(&idempotency_key()?),
+            &action,
         )
-        .await;
-    let accepted = accepted.map_err(connection.failed(&action))?;
+        .await?;
     try_join_all(
         accepted
             .orders

@@ -54,13 +54,11 @@ pub(super) async fn run(
         target.application
     );
     let (application, service) = find(connection, target, &doing).await?;
-    let (name, key) = (&service.name, idempotency_key()?);
+    let name = &service.name;
     let body = StandbyRequest { wanted: !off };
-    let changed = connection
-        .client
-        .change(&SET, (application.id, name.clone()), &body, Some(&key))
-        .await;
-    changed.map_err(connection.failed(doing.clone()))?;
+    connection
+        .change(&SET, (application.id, name.clone()), &body, &doing)
+        .await?;
     let has_ended = |service: &ServiceView| {
         service
             .standby

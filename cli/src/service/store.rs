@@ -5,13 +5,13 @@ use common::api::NoQuery;
 use common::api::buckets::{
     BUCKET, Bucket, BucketRequest, BucketView, KEEP, UNKNOWN, UnknownBackup, UnknownBackups,
 };
+use common::size::ByteSize;
 use serde::Serialize;
 
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandError;
 use crate::login::Secrets;
 use crate::output::{ago, table};
-use crate::progress::bytes;
 
 /// Arguments of `pm service store`.
 #[derive(Debug, Args)]
@@ -56,12 +56,11 @@ pub(super) async fn run(
     };
     if arguments.here || bucket.is_some() {
         let request = BucketRequest { bucket };
-        let key = idempotency_key()?;
-        let said = client.change(&KEEP, (), &request, Some(&key)).await;
-        said.map_err(connection.failed(doing))?;
+        connection.change(&KEEP, (), &request, &doing).await?;
     }
-    let view = client.get(&BUCKET, (), &NoQuery {}).await;
-    let view = view.map_err(connection.failed("show where backups are kept"))?;
+    let view = connection
+        .get(&BUCKET, (), "show where backups are kept")
+        .await?;
     // Pacemakers of an older release do not list unknown backups.
     let found = client.get(&UNKNOWN, (), &NoQuery {}).await;
     let UnknownBackups { unknown, failures } = found.unwrap_or_default();
@@ -92,10 +91,13 @@ fn in_words(stored: &StoreOutput) -> String {
     if stored.unknown.is_empty() {
         return place;
     }
-    let rows = stored
-        .unknown
-        .iter()
-        .map(|backup| vec![ago(backup.at), bytes(backup.size), backup.object.clone()]);
+    let rows = stored.unknown.iter().map(|backup| {
+        vec![
+            ago(backup.at),
+            ByteSize(backup.size).to_string(),
+            backup.object.clone(),
+        ]
+    });
     format!(
         "{place}\n\nThe cluster does not know these backups in the bucket, and never deletes them.\nTo restore one, add it to its service: `pm service backup APPLICATION SERVICE --adopt OBJECT`.\n\n{}",
         table(&["MADE", "SIZE", "OBJECT"], rows)

@@ -179,8 +179,9 @@ async fn import_beside(
         abandoned.await.unwrap_or_default();
         return Err(error);
     }
-    let finished = client.change(&imports::FINISH, import, &(), Some(&key));
-    finished.await.map_err(connection.failed(doing))
+    connection
+        .change(&imports::FINISH, import, &(), &doing)
+        .await
 }
 
 /// The beginning of standard input, without consuming it; decompressed if necessary.

@@ -48,7 +48,7 @@ pub(super) async fn run(
     connection: &Connection,
     arguments: &UpgradeArguments,
 ) -> Result<(), CommandError> {
-    let (target, client) = (&arguments.target, &connection.client);
+    let target = &arguments.target;
     let [verb, flag, happens] = arguments.in_words();
     let doing = format!("{verb} a service of `{}`", target.application);
     let (application, service) = find(connection, target, &doing).await?;
@@ -58,10 +58,11 @@ pub(super) async fn run(
         let sure = without_asking(&command, &application.workspace);
         confirm::ask(&format!("`{name}` {happens}"), name.as_str(), &doing, &sure)?;
     }
-    let (names, key) = ((application.id, name.clone()), idempotency_key()?);
+    let names = (application.id, name.clone());
     if arguments.delete_old {
-        let deleted = client.change(&DELETE_OLD_DATA, names, &(), Some(&key));
-        deleted.await.map_err(connection.failed(doing))?;
+        connection
+            .change(&DELETE_OLD_DATA, names, &(), &doing)
+            .await?;
         return connection.output.result(&service.upgraded, |_| {
             format!("Deleting the old data of `{name}`.")
         });
@@ -69,8 +70,7 @@ pub(super) async fn run(
     let request = UpgradeRequest {
         undo: arguments.undo,
     };
-    let accepted = client.change(&UPGRADE, names, &request, Some(&key)).await;
-    let accepted = accepted.map_err(connection.failed(doing.clone()))?;
+    let accepted = connection.change(&UPGRADE, names, &request, &doing).await?;
     follow(connection, (application.id, name), accepted, &doing).await?;
     let (_, upgraded) = find(connection, target, &doing).await?;
     connection

@@ -5,10 +5,10 @@ use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 
 use common::assignment::PACKAGE_MAX_BYTES;
 use common::id::ApplicationName;
+use common::size::ByteSize;
 
 use super::{Source, place, unpacked};
 use crate::error::{CommandError, code};
-use crate::progress::bytes;
 
 const DOING: &str = "read an archive from standard input";
 
@@ -37,7 +37,7 @@ impl Source {
         if size > PACKAGE_MAX_BYTES {
             let why = format!(
                 "it is larger than {}, the limit of a package",
-                bytes(PACKAGE_MAX_BYTES)
+                ByteSize(PACKAGE_MAX_BYTES)
             );
             return Err(CommandError::new(code::FILE, DOING, why));
         }

@@ -4,10 +4,11 @@ use std::cmp::Reverse;
 
 use common::api::statistics::{NodePoint, NodeSeries, NodeStatistics, Point, Series, Statistics};
 use common::id::NodeId;
-use common::time::Span;
+use common::size::ByteSize;
+use common::time::{Span, latency};
 
 use crate::output::table;
-use crate::status::{megabytes, optional};
+use crate::status::optional;
 
 /// The columns of every table.
 const MEASURES: [&str; 7] = [
@@ -70,13 +71,13 @@ pub(super) fn nodes(statistics: &NodeStatistics) -> String {
             (series.cores_milli / 1000).to_string(),
             known(format!(
                 "{} of {}",
-                megabytes(memory),
-                megabytes(series.memory_size)
+                ByteSize(memory),
+                ByteSize(series.memory_size)
             )),
             known(format!(
                 "{} of {}",
-                megabytes(disk_free),
-                megabytes(series.disk_size)
+                ByteSize(disk_free),
+                ByteSize(series.disk_size)
             )),
         ]
     });
@@ -99,10 +100,10 @@ fn measures(point: Point, step: Span) -> Vec<String> {
     vec![
         rate(point.requests, step),
         rate(point.errors, step),
-        optional(point.p95_us.map(duration).as_ref()),
-        size(each_second(point.bytes_in, step)),
-        size(each_second(point.bytes_out, step)),
-        megabytes(point.memory),
+        optional(point.p95_us.map(latency).as_ref()),
+        ByteSize(each_second(point.bytes_in, step)).to_string(),
+        ByteSize(each_second(point.bytes_out, step)).to_string(),
+        ByteSize(point.memory).to_string(),
         format!("{} %", point.cpu_milli / 10),
     ]
 }
@@ -119,22 +120,6 @@ fn rate(count: u64, step: Span) -> String {
         0 => "0".to_owned(),
         1..100 => format!("{}.{}", tenths / 10, tenths % 10),
         _ => (tenths / 10).to_string(),
-    }
-}
-
-fn duration(us: u64) -> String {
-    match us {
-        0..10_000 => format!("{}.{} ms", us / 1000, us % 1000 / 100),
-        10_000..10_000_000 => format!("{} ms", us / 1000),
-        _ => format!("{} s", us / 1_000_000),
-    }
-}
-
-fn size(bytes: u64) -> String {
-    match bytes {
-        0..10_000 => format!("{bytes} B"),
-        10_000..10_000_000 => format!("{} KB", bytes / 1000),
-        _ => format!("{} MB", bytes / 1_000_000),
     }
 }
 

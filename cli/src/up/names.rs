@@ -160,16 +160,14 @@ async fn set_authority(
             }
         }
     });
-    let (request, once) = (AuthorityRequest { authority }, idempotency_key()?);
-    let set = connection
-        .client
-        .change(&SET_AUTHORITY, (), &request, Some(&once));
-    set.await.map_err(connection.failed(SET_AUTHORITY.action))
+    let request = AuthorityRequest { authority };
+    connection
+        .change(&SET_AUTHORITY, (), &request, &SET_AUTHORITY.action)
+        .await
 }
 
 async fn certificates(connection: &Connection) -> Result<CertificatesView, CommandError> {
-    let view = connection.client.get(&LIST, (), &NoQuery {}).await;
-    view.map_err(connection.failed(LIST.action))
+    connection.get(&LIST, (), &LIST.action).await
 }
 
 /// Waits for the console's certificate. Returns whether it has one, and a sentence about HTTPS.

@@ -10,13 +10,14 @@ use std::process::{Command, Stdio};
 
 use common::digest::Digest;
 use common::launch::quoted;
+use common::size::ByteSize;
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 
 use crate::error::{CommandError, code};
 use crate::machine::service::{PROGRAMS, UPLOADED};
 use crate::machine::{MachineFacts, Step, StepError};
-use crate::progress::{Progress, bytes};
+use crate::progress::Progress;
 
 /// The environment on a server. The caller's variables must not configure its node.
 const ENVIRONMENT: &str =
@@ -123,7 +124,7 @@ impl Uploader {
     ) -> Result<PathBuf, CommandError> {
         let program = File::open(OWN_PROGRAM).map_err(|error| CommandError::file(doing, &error))?;
         let size = program.metadata().map_or(0, |file| file.len());
-        progress.line(&format!("{shell}: uploading pm ({})", bytes(size)));
+        progress.line(&format!("{shell}: uploading pm ({})", ByteSize(size)));
         let script = format!(
             "set -e; umask 022; file={UPLOADED}; mkdir -p ${{file%/*}}; cat >$file.partial; \
              echo {}'  '$file.partial | sha256sum --check --quiet; chmod 755 $file.partial; mv $file.partial $file",

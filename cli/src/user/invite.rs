@@ -69,9 +69,7 @@ pub(super) async fn run(
             application,
         }),
     };
-    let key = idempotency_key()?;
-    let asked = connection.client.change(&INVITE, (), &request, Some(&key));
-    let person = asked.await.map_err(connection.failed(doing))?;
+    let person = connection.change(&INVITE, (), &request, &doing).await?;
     let authority = Logins::load()?
         .get(&connection.url)
         .and_then(|login| login.authority.clone());

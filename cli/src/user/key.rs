@@ -34,20 +34,23 @@ pub(crate) enum KeyVerb {
 }
 
 pub(super) async fn run(connection: &Connection, verb: &KeyVerb) -> Result<(), CommandError> {
-    let (client, output) = (&connection.client, connection.output);
+    let output = connection.output;
     match verb {
         KeyVerb::Add { file, user } => add(connection, file, user.clone()).await,
         KeyVerb::List => {
-            let keys = client.get(&LIST, (), &NoQuery {}).await;
-            let keys = keys.map_err(connection.failed(LIST.action))?;
+            let keys = connection.get(&LIST, (), &LIST.action).await?;
             let head = ["KEY", "USER", "NAME", "LAST USED", "FINGERPRINT"];
             output.result(&keys, |keys| table(&head, keys.iter().map(row)))
         }
         KeyVerb::Remove { key } => {
-            let removed = client
-                .change(&REMOVE, TokenId(*key), &(), Some(&idempotency_key()?))
-                .await;
-            removed.map_err(connection.failed(format!("remove the SSH key {key}")))?;
+            connection
+                .change(
+                    &REMOVE,
+                    TokenId(*key),
+                    &(),
+                    &format!("remove the SSH key {key}"),
+                )
+                .await?;
             output.result(&serde_json::json!({ "removed": key }), |_| {
                 format!("Removed the SSH key {key}.")
             })
@@ -67,15 +70,17 @@ async fn add(
         let error = CommandError::new(code::USAGE, doing, "this is a private key");
         return Err(error.next("add the public one, whose file ends with `.pub`"));
     }
-    let (new, once) = (NewSshKey { public_key, user }, idempotency_key()?);
-    let added = connection.client.change(&ADD, (), &new, Some(&once)).await;
-    let added = added.map_err(connection.failed(doing)).map_err(|error| {
-        if error.code == "no_session" {
-            error.next("name the user with --user NAME; `pm user invite NAME` creates one")
-        } else {
-            error
-        }
-    })?;
+    let new = NewSshKey { public_key, user };
+    let added = connection
+        .change(&ADD, (), &new, &doing)
+        .await
+        .map_err(|error| {
+            if error.code == "no_session" {
+                error.next("name the user with --user NAME; `pm user invite NAME` creates one")
+            } else {
+                error
+            }
+        })?;
     connection.output.result(&added, |key| {
         format!("Added the key {} to `{}`.", key.fingerprint, key.user)
     })

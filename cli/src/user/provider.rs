@@ -42,16 +42,11 @@ pub(super) async fn run(
             groups_claim: arguments.groups_claim.clone(),
             trusts_addresses: arguments.trust_addresses,
         };
-        let key = idempotency_key()?;
-        let changed = connection
-            .client
-            .change(&SET_PROVIDER, (), &request, Some(&key));
-        changed
-            .await
-            .map_err(connection.failed(SET_PROVIDER.action))?;
+        connection
+            .change(&SET_PROVIDER, (), &request, &SET_PROVIDER.action)
+            .await?;
     }
-    let asked = connection.client.get(&PROVIDER, (), &NoQuery {}).await;
-    let provider = asked.map_err(connection.failed(PROVIDER.action))?;
+    let provider = connection.get(&PROVIDER, (), &PROVIDER.action).await?;
     connection.output.result(&provider, |provider| match &provider.issuer {
         None => "People log in with passwords only.".to_owned(),
         Some(issuer) => format!(

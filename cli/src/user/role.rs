@@ -82,12 +82,8 @@ pub(super) async fn run(
         workspace: arguments.within.clone(),
         application: connection.application_id(arguments.app.as_ref()).await?,
     };
-    let key = idempotency_key()?;
-    let asked = connection
-        .client
-        .change(&SET_ROLE, (), &request, Some(&key));
     let doing = format!("change the role of `{name}`");
-    asked.await.map_err(connection.failed(doing))?;
+    connection.change(&SET_ROLE, (), &request, &doing).await?;
     connection.output.result(&request, |request| {
         let place = match (&arguments.app, &arguments.within) {
             (Some(application), _) => format!("`{application}`"),

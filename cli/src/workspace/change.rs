@@ -101,11 +101,14 @@ pub(super) async fn send(
     stub: &WorkspaceStub,
     change: &WorkspaceChange,
 ) -> Result<(), CommandError> {
-    let changed = connection
-        .client
-        .change(&CHANGE, stub.clone(), change, Some(&idempotency_key()?))
-        .await;
-    changed.map_err(connection.failed(format!("change workspace `{stub}`")))
+    connection
+        .change(
+            &CHANGE,
+            stub.clone(),
+            change,
+            &format!("change workspace `{stub}`"),
+        )
+        .await
 }
 
 pub(super) async fn find(

@@ -5,6 +5,7 @@ use std::io;
 use std::path::PathBuf;
 
 use common::assignment::PACKAGE_MAX_BYTES;
+use common::size::ByteSize;
 
 /// Why a directory could not be packed.
 #[derive(Debug, thiserror::Error)]
@@ -67,7 +68,7 @@ pub enum PackError {
     /// There are more bytes than nodes allow when they unpack a package.
     #[error(
         "there are {} to pack, but the limit is {}; the largest files are {}",
-        Bytes(*bytes), Bytes(*limit), names(largest)
+        ByteSize(*bytes), ByteSize(*limit), names(largest)
     )]
     TooLarge {
         /// The size of the uncompressed archive.
@@ -80,7 +81,7 @@ pub enum PackError {
     /// The compressed package is larger than the cluster accepts.
     #[error(
         "the compressed package would be larger than {}; the largest files are {}",
-        Bytes(PACKAGE_MAX_BYTES),
+        ByteSize(PACKAGE_MAX_BYTES),
         names(largest)
     )]
     PackageTooLarge {
@@ -116,40 +117,11 @@ pub struct LargeFile {
 fn names(files: &[LargeFile]) -> String {
     let names = files
         .iter()
-        .map(|file| format!("{} ({})", file.path.display(), Bytes(file.bytes)));
+        .map(|file| format!("{} ({})", file.path.display(), ByteSize(file.bytes)));
     names.collect::<Vec<_>>().join(", ")
-}
-
-/// Formats a number of bytes for users.
-struct Bytes(u64);
-
-impl fmt::Display for Bytes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let unit = [("GiB", 30_u32), ("MiB", 20), ("KiB", 10)]
-            .into_iter()
-            .find(|(_, shift)| self.0 >> shift > 0);
-        let Some((unit, shift)) = unit else {
-            return write!(f, "{} bytes", self.0);
-        };
-        let tenths = (u128::from(self.0) * 10) >> shift;
-        write!(f, "{}.{} {unit}", tenths / 10, tenths % 10)
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn numbers_of_bytes_are_short() {
-        for (bytes, text) in [
-            (0, "0 bytes"),
-            (1_023, "1023 bytes"),
-            (1_536, "1.5 KiB"),
-            (PACKAGE_MAX_BYTES, "1.0 GiB"),
-            (u64::MAX, "17179869183.9 GiB"),
-        ] {
-            assert_eq!(Bytes(bytes).to_string(), text);
-        }
-    }
 }

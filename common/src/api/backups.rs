@@ -166,7 +166,7 @@ impl TestRestore {
         }
         let contents = self.contents.as_ref().map(|text| format!(": {text}"));
         format!(
-            "{what} succeeded {ago} ago, in {} s (backup {backup}{})",
+            "{what} succeeded {ago} ago, in {}s (backup {backup}{})",
             self.took.0.div_ceil(1_000),
             contents.unwrap_or_default()
         )
@@ -189,7 +189,7 @@ impl FileConsistency {
     pub fn describe(&self) -> String {
         match self {
             Self::Frozen(time) => format!(
-                "The files are of one moment: the application was frozen for {} ms.",
+                "The files are of one moment: the application was frozen for {}ms.",
                 time.0
             ),
             Self::Live(reason) => format!(

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use common::assignment::{InstanceReport, Usage};
 use common::id::InstanceId;
 use common::instance::{Failure, FailureCode, InstanceState};
+use common::size::ByteSize;
 use futures_util::TryFutureExt as _;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
@@ -268,25 +269,11 @@ fn outgrown(sandbox: &Sandbox, written: u64) -> Option<Failure> {
     (written > allowed).then(|| {
         let text = format!(
             "it wrote {} of files in addition to its package, but its limit is {}: it restarts without them",
-            in_words(written),
-            in_words(allowed)
+            ByteSize(written),
+            ByteSize(allowed)
         );
         failure(FailureCode::Disk, text)
     })
-}
-
-/// A size in the units of a manifest, rounded down.
-#[must_use]
-pub fn in_words(bytes: u64) -> String {
-    let units: [(u32, &str); 3] = [(30, "GB"), (20, "MB"), (10, "KB")];
-    let unit = units.into_iter().find(|(power, _)| {
-        let unit = 1_u64 << power;
-        bytes >= unit * 10 || (bytes >= unit && bytes.is_multiple_of(unit))
-    });
-    match unit {
-        Some((power, name)) => format!("{} {name}", bytes >> power),
-        None => format!("{bytes} bytes"),
-    }
 }
 
 #[cfg(test)]
@@ -303,7 +290,7 @@ mod tests {
             (11 << 30, "11 GB"),
             (3000, "3000 bytes"),
         ] {
-            assert_eq!(in_words(bytes), words);
+            assert_eq!(ByteSize(bytes).to_string(), words);
         }
     }
 }

@@ -13,6 +13,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use common::assignment::DISK_KEPT_BYTES;
+use common::size::ByteSize;
 use host::{free_bytes, remove_if_present, sync_directory};
 use rustix::fs::{CWD, FlockOperation, RenameFlags, renameat_with};
 
@@ -22,7 +23,6 @@ use super::{ServerSettings, lock};
 
 /// Space for the catalogs and the write-ahead log of the new version, in addition to the copy.
 const OVERHEAD_BYTES: u64 = 100 << 20;
-const MEGABYTE: u64 = 1 << 20;
 
 /// Runs the task that these arguments name.
 pub(super) fn run(words: &[String]) -> io::Result<()> {
@@ -62,9 +62,9 @@ fn check(data: &Path) -> io::Result<()> {
     let free = free_bytes(data).map_or(u64::MAX, |free| free.saturating_sub(DISK_KEPT_BYTES));
     if free < needed {
         return Err(io::Error::other(format!(
-            "the upgraded copy needs {} MB next to the live data, but its machine only has {} MB of disk space free",
-            needed.div_ceil(MEGABYTE),
-            free / MEGABYTE
+            "the upgraded copy needs {} next to the live data, but its machine only has {} of disk space free",
+            ByteSize(needed),
+            ByteSize(free)
         )));
     }
     writeln!(io::stdout(), "{from} {to}")

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use common::assignment::PACKAGE_MAX_BYTES;
 use common::image::{ImageConfig, RegistryAccess};
+use common::size::ByteSize;
 use futures_util::StreamExt as _;
 use oci_client::client::{ClientConfig, ClientProtocol};
 use oci_client::errors::{OciDistributionError, OciErrorCode};
@@ -41,7 +42,7 @@ pub enum RegistryError {
     Unreachable(String, String),
     #[error("{0} did not respond with a valid image")]
     Invalid(String),
-    #[error("it has {} MB compressed in {layers} layers, but the limits are {} MB and {LAYERS_MAX} layers", bytes >> 20, PACKAGE_MAX_BYTES >> 20)]
+    #[error("it has {} compressed in {layers} layers, but the limits are {} and {LAYERS_MAX} layers", ByteSize(*bytes), ByteSize(PACKAGE_MAX_BYTES))]
     TooLarge { bytes: u64, layers: usize },
     #[error("could not write a layer")]
     Write(#[source] std::io::Error),

@@ -170,46 +170,6 @@ pub(crate) fn time(at: Timestamp) -> Markup {
     html! { time datetime=(text) { (plain) " UTC" } }
 }
 
-/// A duration in a single unit.
-pub(crate) fn took(span: Span) -> String {
-    let seconds = span.0 / 1000;
-    match seconds {
-        0 => format!("{} ms", span.0),
-        1..100 => format!("{seconds} s"),
-        100..6000 => format!("{} min", seconds / 60),
-        6000..172_800 => format!("{} h", seconds / 3600),
-        _ => format!("{} days", seconds / 86_400),
-    }
-}
-
-/// Microseconds, in milliseconds or seconds.
-pub(crate) fn latency(us: u64) -> String {
-    match us {
-        0..1000 => "< 1 ms".to_owned(),
-        1000..1_000_000 => format!("{} ms", us / 1000),
-        _ => format!("{}.{} s", us / 1_000_000, us / 100_000 % 10),
-    }
-}
-
-/// Bytes, in the unit that gives one to three digits.
-pub(crate) fn bytes(bytes: u64) -> String {
-    const UNITS: [&str; 5] = ["KB", "MB", "GB", "TB", "PB"];
-    if bytes < 1024 {
-        return format!("{bytes} B");
-    }
-    let mut rest = bytes / 1024;
-    let mut units = UNITS.into_iter();
-    let mut unit = units.next().unwrap_or_default();
-    for larger in units {
-        if rest < 1024 {
-            break;
-        }
-        rest /= 1024;
-        unit = larger;
-    }
-    format!("{rest} {unit}")
-}
-
 /// Thousandths as a decimal number, with no more digits than a reader needs.
 pub(crate) fn milli(value: u64) -> String {
     match value {
@@ -258,17 +218,17 @@ mod tests {
 
     #[test]
     fn figures_are_short() {
-        assert_eq!(bytes(512), "512 B");
-        assert_eq!(bytes(700 * 1024 * 1024), "700 MB");
-        assert_eq!(bytes(3 << 40), "3 TB");
+        assert_eq!(ByteSize(512), "512 B");
+        assert_eq!(ByteSize(700 * 1024 * 1024), "700 MB");
+        assert_eq!(ByteSize(3 << 40), "3 TB");
         assert_eq!(latency(420), "< 1 ms");
         assert_eq!(latency(12_345), "12 ms");
         assert_eq!(latency(1_250_000), "1.2 s");
         assert_eq!(milli(1), "0.01");
         assert_eq!(milli(1500), "1.5");
         assert_eq!(milli(250_000), "250");
-        assert_eq!(took(Span(90)), "90 ms");
-        assert_eq!(took(Span::seconds(7200)), "2 h");
+        assert_eq!(Span(90).rounded(), "90 ms");
+        assert_eq!(Span::seconds(7200).rounded(), "2 h");
         assert_eq!(counted(1, "cron"), "1 cron");
     }
 

@@ -72,7 +72,7 @@ impl Duty for Archiver {
 
     /// A round and the time until the next. Both end when the server changes: the old one may never answer again.
     async fn attempt(&self, task: &mut ArchivedService) -> AttemptOutcome {
-        let (replica, key) = (&self.keeper.one_offs.replica, task.key.clone());
+        let (replica, key) = (&self.keeper.context.replica, task.key.clone());
         let server = |state: &State| state.node_of_data(key.0, &key.1).map(|(node, _)| node);
         let before = replica.read(server);
         let round = async {
@@ -98,7 +98,7 @@ impl Archiver {
     }
 
     async fn pursue_goal(&self, task: &mut ArchivedService) -> AttemptOutcome {
-        let (replica, key) = (&self.keeper.one_offs.replica, task.key.clone());
+        let (replica, key) = (&self.keeper.context.replica, task.key.clone());
         let (began, now) = (Instant::now(), replica.now());
         let outcome = match replica.read(|state| state.archive_goal(key.0, &key.1, now)) {
             None => return AttemptOutcome::Done,
@@ -147,7 +147,7 @@ impl Archiver {
         let extended = keeper.extend(key, &reader, None).await;
         // Before a base backup, which may take hours: merged files are deleted meanwhile.
         keeper.write_index(key, &mut task.indexed).await?;
-        let now = keeper.one_offs.replica.now();
+        let now = keeper.context.replica.now();
         let failed = task.base_failure.as_ref();
         if !keeper.archive(key).needs_base(now) {
             task.base_failure = None;
@@ -173,7 +173,7 @@ impl Archiver {
     async fn waiting_megabytes(&self, (application, service): &ServiceKey) -> u64 {
         let heard = self.keeper.leader.sightings_here().await.ok();
         let find = |state: &State| state.node_of_data(*application, service);
-        let node = self.keeper.one_offs.replica.read(find);
+        let node = self.keeper.context.replica.read(find);
         let load = node.and_then(|(node, _)| Some(heard.as_ref()?.hearts.get(&node)?.report.load));
         let (least, most) = WAITING_MEGABYTES;
         // Until a new leader has heard from the node: what PostgreSQL may use for its log anyway.

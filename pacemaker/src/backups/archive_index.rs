@@ -25,11 +25,11 @@ impl BackupKeeper {
         let Some(sealed) = self.open(bucket)?.text(&object).await? else {
             return Ok(());
         };
-        let text = self.one_offs.sealer.open(INDEX, &sealed).map_err(|_| {
+        let text = self.context.sealer.open(INDEX, &sealed).map_err(|_| {
             io::Error::other(format!("`{object}` in the bucket is damaged: delete it"))
         })?;
         let mut chains: Vec<Chain> = serde_json::from_str(&text)?;
-        self.one_offs.replica.read(|state| {
+        self.context.replica.read(|state| {
             chains.retain(|chain| {
                 chain
                     .files
@@ -64,7 +64,7 @@ impl BackupKeeper {
             self.record_event(key, ArchiveEvent::Indexed(place)).await?;
         }
         let sealed = self
-            .one_offs
+            .context
             .sealer
             .seal(INDEX, &serde_json::to_string(&archive.chains)?);
         self.open(number)?.put_text(&object, sealed.0).await?;
@@ -74,7 +74,7 @@ impl BackupKeeper {
 
     /// The bucket and the name. A new service with the same name has another server, and so another index.
     fn index_object(&self, (application, service): &ServiceKey) -> Option<(u32, String)> {
-        self.one_offs.replica.read(|state| {
+        self.context.replica.read(|state| {
             let server = state
                 .applications()
                 .get(application)?

@@ -167,7 +167,7 @@ impl BackupKeeper {
                 .is_none()
                 .then(|| state.archived_bytes())
         };
-        let Some(used) = self.one_offs.replica.read(on_pacemakers) else {
+        let Some(used) = self.context.replica.read(on_pacemakers) else {
             return Ok(());
         };
         let store = self.packages.store.clone();
@@ -182,14 +182,14 @@ impl BackupKeeper {
     pub(super) fn archive(&self, (application, service): &ServiceKey) -> Archive {
         let archive =
             |state: &State| Some(state.backups_of(*application, service)?.archive.clone());
-        self.one_offs.replica.read(archive).unwrap_or_default()
+        self.context.replica.read(archive).unwrap_or_default()
     }
 
     pub(super) async fn wal_reader(
         &self,
         (application, service): &ServiceKey,
     ) -> io::Result<WalReader> {
-        let transfer = Transfer::of(*application, service, &self.one_offs.means())?;
+        let transfer = Transfer::of(*application, service, &self.context)?;
         transfer.wal_reader().await
     }
 

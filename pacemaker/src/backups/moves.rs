@@ -108,7 +108,7 @@ impl BackupKeeper {
 
     /// Waits until an application runs where its files were moved. An error says why it does not.
     pub(super) async fn arrive(&self, application: ApplicationId) -> io::Result<()> {
-        let replica = &self.one_offs.replica;
+        let replica = &self.context.replica;
         let arrival = |state: &State| match state.arrival(application) {
             MoveProgress::Running => Some(Ok(())),
             MoveProgress::Failed(why) => Some(Err(io::Error::other(why))),
@@ -120,8 +120,9 @@ impl BackupKeeper {
             return Ok(());
         };
         let until = Instant::now() + PATIENCE;
-        let means = self.one_offs.means();
-        while let Err(error) = services::version(serves.application, &serves.service, &means).await
+        let context = self.context.clone();
+        while let Err(error) =
+            services::version(serves.application, &serves.service, &context).await
         {
             if Instant::now() > until {
                 let why = format!("its server runs there, but does not answer: {error}");

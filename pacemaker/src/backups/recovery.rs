@@ -44,7 +44,7 @@ impl Duty for Recoveries {
             |state: &State| (!state.pending_recoveries().contains(order)).then_some(());
         let outcome = tokio::select! {
         biased;
-        () = self.0.one_offs.replica.wait_for(is_aborted) => return AttemptOutcome::Done,
+        () = self.0.context.replica.wait_for(is_aborted) => return AttemptOutcome::Done,
         outcome = in_turn(&self.0.turns.restores, contain(self.recover(order, *failures))) => outcome.flatten(),
         };
         *failures += 1;
@@ -92,7 +92,7 @@ impl BackupKeeper {
             )
         })?;
         let plan = |state: &State| plan(state, order, &chain, failures);
-        let (others, task) = self.one_offs.replica.read(plan)?;
+        let (others, task) = self.context.replica.read(plan)?;
         let source = InputFailure::default();
         let input = source
             .watch(self.read_files(chain.files))

@@ -15,16 +15,15 @@ use common::assignment::{DISK_KEPT_BYTES, Load, PackageReference};
 use common::digest::Digest;
 use common::id::{ApplicationId, ServiceName};
 use common::protocol::ProtocolVersion;
+use common::size::ByteSize;
 use futures_util::{StreamExt as _, stream};
 use pacemaker_core::State;
+use pacemaker_core::records::backups::{Backup, BackupLocation};
 use pacemaker_core::services::DueBackup;
 
 use super::gzip::packed;
 use super::{Attempt, BackupKeeper, StoredObject};
 use crate::services::{DataBeside, ImportTarget, Swap, Transfer};
-use pacemaker_core::records::backups::{Backup, BackupLocation};
-
-const MEGABYTE: u64 = 1 << 20;
 
 /// The resource that a restore needs on a machine.
 #[derive(Clone, Copy)]
@@ -42,10 +41,10 @@ impl BackupKeeper {
         (due, tried): Attempt<'_>,
     ) -> io::Result<Option<StoredObject>> {
         let (mut keep, backup) = (due.order.order, due.order.restore.as_ref());
-        let transfer = Transfer::of(due.application, &due.service, &self.one_offs.means())?;
+        let transfer = Transfer::of(due.application, &due.service, &self.context)?;
         let keeps_replaced = self.has_protocol(ProtocolVersion::THIRD);
         let is_lost = |state: &State| state.is_lost(due.application, &due.service);
-        if !transfer.is_directory() && !self.is_loaded(due) && self.one_offs.replica.read(is_lost) {
+        if !transfer.is_directory() && !self.is_loaded(due) && self.context.replica.read(is_lost) {
             transfer.create().await?;
         }
         if let Some(backup) = backup.filter(|_| !keeps_replaced && transfer.has_client()) {
@@ -177,7 +176,7 @@ impl BackupKeeper {
 
     /// True if an earlier attempt has loaded all data.
     fn is_loaded(&self, due: &DueBackup) -> bool {
-        self.one_offs.replica.read(|state| {
+        self.context.replica.read(|state| {
             state
                 .pending_order(due.application, &due.service, due.order.order)
                 .is_some_and(|order| order.stage.is_some())
@@ -213,10 +212,10 @@ impl BackupKeeper {
             return Ok(());
         }
         let why = format!(
-            "the restored data needs {} MB next to the live data, but {name} only has {} MB of {what} free: \
+            "the restored data needs {} next to the live data, but {name} only has {} of {what} free: \
              free some, or delete what an earlier restore replaced (`pm service backup --delete`)",
-            needed.div_ceil(MEGABYTE),
-            free / MEGABYTE
+            ByteSize(needed),
+            ByteSize(free)
         );
         Err(io::Error::new(io::ErrorKind::StorageFull, why))
     }
@@ -230,7 +229,7 @@ impl BackupKeeper {
     ) -> Option<(Load, String)> {
         let heard = self.leader.sightings_here().await.ok()?;
         let find = |state: &State| state.node_of_data(application, service);
-        let (node, name) = self.one_offs.replica.read(find)?;
+        let (node, name) = self.context.replica.read(find)?;
         let load = heard.hearts.get(&node)?.report.load;
         (load.memory_total > 0).then_some((load, name))
     }
@@ -242,7 +241,7 @@ impl BackupKeeper {
             return;
         }
         let deleted = async {
-            let transfer = Transfer::of(due.application, &due.service, &self.one_offs.means())?;
+            let transfer = Transfer::of(due.application, &due.service, &self.context)?;
             for number in [due.order.order].into_iter().chain(due.order.import) {
                 transfer.discard(DataBeside::Loaded(number)).await?;
             }

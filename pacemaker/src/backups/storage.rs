@@ -6,6 +6,7 @@ use common::api::backups::BackupOccasion;
 use common::assignment::{PACKAGE_MAX_BYTES, PackageReference};
 use common::digest::Hasher;
 use common::id::{ApplicationId, ServiceName};
+use common::size::ByteSize;
 use futures_util::StreamExt as _;
 use pacemaker_core::State;
 use pacemaker_core::command::{AddUpload, Command, CommitPackage};
@@ -17,7 +18,7 @@ use super::bucket::{LONGEST, Store};
 use super::gzip::{Trailer, packed_once};
 use super::{BackupKeeper, StoredObject};
 use crate::blobs::{Packages, ReceiveError};
-use crate::one_off::OneOffs;
+use crate::context::ClusterContext;
 use crate::random::random_key;
 use crate::services::Content;
 
@@ -31,7 +32,7 @@ impl BackupKeeper {
             content,
             place,
         };
-        let current = self.one_offs.replica.read(|state| {
+        let current = self.context.replica.read(|state| {
             let buckets = state.buckets();
             let number = buckets.current?;
             // These names help people who look for a backup in the bucket after the cluster is lost.
@@ -49,7 +50,7 @@ impl BackupKeeper {
                 BackupLocation::Pacemakers,
             ));
         };
-        let store = Store::open(&bucket, &self.one_offs.sealer, LONGEST)?;
+        let store = Store::open(&bucket, &self.context.sealer, LONGEST)?;
         // Another leader may be working on the same order. `NoteBackup` finds the order in the name.
         let chance =
             random_key().ok_or_else(|| io::Error::other("could not generate random bytes"))?;
@@ -60,7 +61,7 @@ impl BackupKeeper {
     }
 
     pub(super) async fn read(&self, backup: &Backup) -> io::Result<Content> {
-        read(&self.one_offs, &self.packages, backup).await
+        read(&self.context, &self.packages, backup).await
     }
 
     /// Reads a whole object to learn its size and digest, because it will become a backup.
@@ -86,7 +87,7 @@ impl BackupKeeper {
 
     /// Opens a known bucket.
     pub(crate) fn open(&self, number: u32) -> io::Result<Store> {
-        open(&self.one_offs, number)
+        open(&self.context, number)
     }
 
     /// Stores a file that a user uploads, and returns the command that makes it a backup.
@@ -99,7 +100,7 @@ impl BackupKeeper {
             application,
             service,
             order: BackupOrder {
-                order: self.one_offs.replica.now().0,
+                order: self.context.replica.now().0,
                 occasion: Some(BackupOccasion::Upload),
                 ..BackupOrder::default()
             },
@@ -118,7 +119,7 @@ impl BackupKeeper {
     async fn nightly_room(&self, due: &DueBackup) -> Option<(NightlyUsage, u64)> {
         let usage = |state: &State| state.nightly_usage(due.application, &due.service);
         let usage = self
-            .one_offs
+            .context
             .replica
             .read(usage)
             .filter(|_| due.order.is_scheduled_backup())?;
@@ -136,7 +137,7 @@ impl BackupKeeper {
             return;
         };
         let surplus = |state: &State| state.surplus_backups(usage.total.saturating_sub(budget));
-        for backup in self.one_offs.replica.read(surplus) {
+        for backup in self.context.replica.read(surplus) {
             let (application, service, number) =
                 (backup.application, &backup.service, backup.number);
             tracing::warn!(%application, %service, number, "deleting a nightly backup early, because they take over a quarter of the free disk: {NO_ROOM}");
@@ -163,8 +164,8 @@ impl BackupKeeper {
                     None => "which is the limit on pacemakers",
                 };
                 let why = format!(
-                    "it has more than {} MB even when compressed, {limit}: {NO_ROOM}",
-                    most >> 20
+                    "it has more than {} even when compressed, {limit}: {NO_ROOM}",
+                    ByteSize(most)
                 );
                 io::Error::new(io::ErrorKind::StorageFull, why)
             }
@@ -183,14 +184,14 @@ impl BackupKeeper {
 
 /// Reads a backup from where it is stored.
 pub(crate) async fn read(
-    one_offs: &OneOffs,
+    context: &ClusterContext,
     packages: &Packages,
     backup: &Backup,
 ) -> io::Result<Content> {
     match &backup.place {
         BackupLocation::Pacemakers => packages.bytes(&backup.content).await,
         BackupLocation::Bucket { number, key } => {
-            open(one_offs, *number)?.read(key, &backup.content).await
+            open(context, *number)?.read(key, &backup.content).await
         }
         BackupLocation::Archive => Err(io::Error::other("the archive must be replayed first")),
         BackupLocation::Beside { .. } => {
@@ -200,10 +201,10 @@ pub(crate) async fn read(
     }
 }
 
-fn open(one_offs: &OneOffs, bucket: u32) -> io::Result<Store> {
+fn open(context: &ClusterContext, bucket: u32) -> io::Result<Store> {
     let known = |state: &State| state.buckets().known.get(&bucket).cloned();
-    let bucket = one_offs.replica.read(known);
+    let bucket = context.replica.read(known);
     let bucket =
         bucket.ok_or_else(|| io::Error::other("its bucket was removed from the cluster"))?;
-    Store::open(&bucket, &one_offs.sealer, LONGEST)
+    Store::open(&bucket, &context.sealer, LONGEST)
 }

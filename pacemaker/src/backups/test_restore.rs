@@ -45,7 +45,7 @@ impl Duty for TestRestores {
     }
 
     async fn attempt(&self, failures: &mut Failures) -> AttemptOutcome {
-        let replica = &self.0.one_offs.replica;
+        let replica = &self.0.context.replica;
         let now = replica.now();
         let earlier = std::mem::take(failures);
         for due in replica.read(|state| state.due_tests(now)) {
@@ -80,8 +80,8 @@ impl BackupKeeper {
         if !self.is_good_time(due).await {
             return None;
         }
-        let transfer = Transfer::of(application, service, &self.one_offs.means()).ok()?;
-        let replica = &self.one_offs.replica;
+        let transfer = Transfer::of(application, service, &self.context).ok()?;
+        let replica = &self.context.replica;
         let is_needed = |state: &State| (!state.may_test(application, service)).then_some(());
         let begun = Instant::now();
         let outcome = tokio::select! {

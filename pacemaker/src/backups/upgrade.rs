@@ -64,7 +64,7 @@ impl Duty for Upgrades {
         };
         let outcome = tokio::select! {
             biased;
-            () = self.0.one_offs.replica.wait_for(is_gone) => {
+            () = self.0.context.replica.wait_for(is_gone) => {
                 Ok(UpgradeOutcome::Failed("its machine was removed".to_owned()))
             }
             outcome = self.0.take_step(pending) => outcome,
@@ -98,12 +98,12 @@ impl Duty for OldDataDeletions {
     type Task = NoteOldDataDeleted;
 
     fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
-        let expired = state.expired_old_data(self.0.one_offs.replica.now());
+        let expired = state.expired_old_data(self.0.context.replica.now());
         expired.into_iter().map(|old| (old, old)).collect()
     }
 
     async fn attempt(&self, old: &mut NoteOldDataDeleted) -> AttemptOutcome {
-        let (server, replica) = (old.server, &self.0.one_offs.replica);
+        let (server, replica) = (old.server, &self.0.context.replica);
         let now = replica.now();
         if !replica.read(|state| state.expired_old_data(now).contains(old)) {
             return AttemptOutcome::Done;
@@ -120,7 +120,7 @@ impl Duty for OldDataDeletions {
 impl BackupKeeper {
     async fn take_step(&self, pending: &PendingStep) -> io::Result<UpgradeOutcome> {
         let (server, serves, upgrade) = (pending.server, &pending.serves, &pending.upgrade);
-        let replica = &self.one_offs.replica;
+        let replica = &self.context.replica;
         let is_idle = |state: &State| (!state.has_order(serves)).then_some(());
         match upgrade.step {
             UpgradeStep::Check => {
@@ -147,8 +147,8 @@ impl BackupKeeper {
             }
             UpgradeStep::Start => {
                 self.arrive(server).await?;
-                let means = self.one_offs.means();
-                let version = services::version(serves.application, &serves.service, &means);
+                let context = self.context.clone();
+                let version = services::version(serves.application, &serves.service, &context);
                 major(&version.await?).map(UpgradeOutcome::Serving)
             }
         }

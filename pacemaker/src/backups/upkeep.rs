@@ -83,7 +83,7 @@ impl Duty for Discards {
                 .backups_of(application, service)
                 .is_some_and(|one| one.discarded.contains(&due.order.order))
         };
-        if !self.0.one_offs.replica.read(is_due) {
+        if !self.0.context.replica.read(is_due) {
             return AttemptOutcome::Done;
         }
         if let Err(error) = in_turn(&self.0.turns.backups, self.0.delete_replaced(due)).await {
@@ -103,7 +103,7 @@ impl Duty for Discards {
 impl BackupKeeper {
     /// Orders the backups that are due by plan, and deletes expired ones.
     async fn order_planned(&self) {
-        let replica = &self.one_offs.replica;
+        let replica = &self.context.replica;
         let now = replica.now();
         for expired in replica.read(|state| state.expired_backups(now)) {
             self.note(Command::DeleteBackup(expired)).await;
@@ -127,7 +127,7 @@ impl BackupKeeper {
 
     /// Deletes the objects of deleted backups, as recorded in the state. Other objects in a bucket stay.
     pub(crate) async fn sweep(self) {
-        let abandoned = self.one_offs.replica.read(State::abandoned_objects);
+        let abandoned = self.context.replica.read(State::abandoned_objects);
         for (number, keys) in abandoned {
             if let Err(error) = self.delete(number, keys).await {
                 tracing::warn!(bucket = number, %error, "could not delete old backups from a bucket; trying again in an hour");
@@ -150,7 +150,7 @@ impl BackupKeeper {
 
     async fn delete_replaced(&self, due: &DueBackup) -> io::Result<()> {
         let order = due.order.order;
-        let transfer = Transfer::of(due.application, &due.service, &self.one_offs.means())?;
+        let transfer = Transfer::of(due.application, &due.service, &self.context)?;
         if !transfer.is_directory() {
             // A copy is data that was loaded and never swapped.
             transfer.discard(DataBeside::Loaded(order)).await?;

@@ -26,7 +26,7 @@ const OTHER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Limits the work that begins at once, because each reads or writes a whole service.
 #[derive(Debug)]
-pub(super) struct Turns {
+pub(crate) struct Turns {
     pub(super) backups: Semaphore,
     /// Also for moves. Users wait for these, so they do not queue behind backups.
     pub(super) restores: Semaphore,
@@ -55,7 +55,7 @@ pub(super) async fn in_turn<T>(turns: &Semaphore, work: impl Future<Output = T>)
 impl BackupKeeper {
     /// Resolves when an order can begin.
     pub(super) async fn ready(&self, due: &DueBackup) -> io::Result<()> {
-        let replica = &self.one_offs.replica;
+        let replica = &self.context.replica;
         let is_restore = due.order.restore.is_some() && due.order.moves.is_none();
         replica
             .wait_for(|state| (is_restore || !state.waits_for_set(due)).then_some(()))
@@ -77,7 +77,7 @@ impl BackupKeeper {
     /// Records that the bulk of the data is copied, and resolves when the live data may be replaced.
     pub(super) async fn switch(&self, due: &DueBackup) -> io::Result<()> {
         let (application, service, order) = (due.application, &due.service, due.order.order);
-        let replica = &self.one_offs.replica;
+        let replica = &self.context.replica;
         let mut holds = due.order.moves.is_some();
         if self.has_protocol(ProtocolVersion::FOURTH) {
             self.propose(Command::NoteLoaded(NoteLoaded::of(due)))
@@ -114,7 +114,7 @@ impl BackupKeeper {
             let is_silent = node.is_some_and(|node| state.is_silent(node));
             is_silent.then(|| Err(io::Error::other("its machine does not answer")))
         };
-        self.one_offs.replica.wait_for(look).await
+        self.context.replica.wait_for(look).await
     }
 }
 

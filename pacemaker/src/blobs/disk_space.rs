@@ -9,21 +9,20 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use common::assignment::DISK_KEPT_BYTES;
+use common::size::ByteSize;
 use host::free_bytes;
-
-const MEGABYTE: u64 = 1_000_000;
 
 /// A file that does not fit on its disk.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the {} needs {} MB on the disk of {}, and {} MB are free there{}",
+    "the {} needs {} on the disk of {}, and {} are free there{}",
     .what,
-    .needed.div_ceil(MEGABYTE),
+    ByteSize(*.needed),
     .directory.display(),
-    .free / MEGABYTE,
+    ByteSize(*.free),
     match .kept {
         0 => String::new(),
-        kept => format!(", of which {} MB are kept for changes", kept / MEGABYTE),
+        kept => format!(", of which {} are kept for changes", ByteSize(*kept)),
     }
 )]
 pub(crate) struct Shortage {

@@ -25,8 +25,8 @@ use pacemaker_core::records::certificates::DnsZone;
 use reqwest::{Client, Method, StatusCode};
 use serde_json::{Value, json};
 
+use crate::context::ClusterContext;
 use crate::hook;
-use crate::one_off::OneOffs;
 use crate::sealing::Sealer;
 
 /// The name under which the secret of a provider is sealed.
@@ -75,12 +75,12 @@ pub(super) enum DnsEditor {
 
 impl DnsEditor {
     /// The editor for a hostname or wildcard, or why there is none.
-    pub(super) fn of(name: &str, one_offs: &OneOffs) -> Result<Self, String> {
-        let zone = one_offs.replica.read(|state| {
+    pub(super) fn of(name: &str, context: &ClusterContext) -> Result<Self, String> {
+        let zone = context.replica.read(|state| {
             let (name, zone) = state.dns_zone_of(name)?;
-            Some(Zone::open(name, zone, &one_offs.sealer))
+            Some(Zone::open(name, zone, &context.sealer))
         });
-        let hook = one_offs.programs.with_file_name("dns");
+        let hook = context.programs.with_file_name("dns");
         match zone {
             Some(zone) => zone.map(Self::Provider).map_err(|error| error.to_string()),
             None if hook.exists() => Ok(Self::Hook(hook)),

@@ -71,7 +71,7 @@ impl CertificateKeeper {
     /// again.
     pub(super) async fn see_to(&self, name: &str) -> bool {
         let now = wall_clock();
-        let (authority, due) = self.one_offs.replica.read(|state| {
+        let (authority, due) = self.context.replica.read(|state| {
             let authority = state.certificates().authority.clone();
             (authority, state.due_certificate(name, now))
         });
@@ -110,7 +110,7 @@ impl CertificateKeeper {
 
     /// Postpones a hostname together with all others. What the authority said about it before is kept.
     async fn postpone(&self, name: &str, until: Timestamp) {
-        let said = self.one_offs.replica.read(|state| {
+        let said = self.context.replica.read(|state| {
             let failure = state.certificates().failures.get(name);
             failure.map(|failure| failure.why.clone())
         });
@@ -129,7 +129,7 @@ impl CertificateKeeper {
     async fn way(&self, acme: &Acme, name: &str) -> DnsStatus {
         if name.starts_with("*.") {
             // For wildcards, it checks the DNS.
-            let missing = DnsEditor::of(name, &self.one_offs).err();
+            let missing = DnsEditor::of(name, &self.context).err();
             return missing.map_or(DnsStatus::Open, DnsStatus::Closed);
         }
         let (found, routers) = self.look(name, acme.port).await;
@@ -149,7 +149,7 @@ impl CertificateKeeper {
 
     /// Looks a hostname up; also returns the routers' addresses.
     async fn look(&self, name: &str, port: u16) -> (LookupResult, Vec<IpAddr>) {
-        let (cluster, routers) = self.one_offs.replica.read(|state| {
+        let (cluster, routers) = self.context.replica.read(|state| {
             let cluster = state.cluster().map(|(id, _)| id.to_owned());
             (cluster.unwrap_or_default(), state.router_addresses())
         });
@@ -164,7 +164,7 @@ impl CertificateKeeper {
         why: String,
         paused_until: Option<Timestamp>,
     ) {
-        let is_known = self.one_offs.replica.read(|state| {
+        let is_known = self.context.replica.read(|state| {
             let failure = state.certificates().failures.get(name);
             failure.is_some_and(|failure| failure.why == why)
         });
@@ -241,13 +241,13 @@ impl CertificateKeeper {
     ) -> Result<(), IssueFailure> {
         let (from, until) = (signed.from, signed.until);
         tracing::info!(hostname = name, %until, "got a new certificate for a hostname");
-        let certificate = known(&self.one_offs.sealer, signed, Some(authority.name()));
+        let certificate = known(&self.context.sealer, signed, Some(authority.name()));
         let at = wall_clock();
         let keep = Command::KeepCertificate(KeepCertificate { certificate, at });
         let kept = self.propose(keep).await;
         kept.map_err(|rejection| IssueFailure::from(rejection.message))?;
         let now = wall_clock();
-        let is_due_again = self.one_offs.replica.read(|state| {
+        let is_due_again = self.context.replica.read(|state| {
             state.certificates().authority.as_ref() == Some(authority)
                 && state.due_certificate(name, now).is_some()
         });
@@ -265,7 +265,7 @@ impl CertificateKeeper {
     }
 
     fn sign(&self, authority: &OwnAuthority, name: &str) -> Result<Read, IssueFailure> {
-        let key = self.one_offs.sealer.open(KEY, &authority.key.0);
+        let key = self.context.sealer.open(KEY, &authority.key.0);
         let key = key.map_err(|error| error.to_string())?;
         let names = self.own_names(name);
         let signed = own::sign(&authority.certificate, &key, &names, wall_clock());
@@ -278,7 +278,7 @@ impl CertificateKeeper {
             .account
             .as_ref()
             .ok_or("the cluster has no account at the authority")?;
-        let opened = self.one_offs.sealer.open(ACCOUNT, &account.credentials.0);
+        let opened = self.context.sealer.open(ACCOUNT, &account.credentials.0);
         let credentials = Secret::new(opened.map_err(|error| error.to_string())?);
         Ok((
             Http::new(acme.roots.as_deref()).map_err(|error| error_chain(&error))?,
@@ -289,12 +289,12 @@ impl CertificateKeeper {
     async fn ask(&self, acme: &Acme, name: &str) -> Result<Read, IssueFailure> {
         let (http, credentials) = self.access(acme)?;
         let present = self
-            .one_offs
+            .context
             .replica
             .read(|state| Some(state.certificates().signed_for(name)?.chain.clone()));
         let dns = name
             .starts_with("*.")
-            .then(|| DnsEditor::of(name, &self.one_offs));
+            .then(|| DnsEditor::of(name, &self.context));
         let dns = dns.transpose()?;
         let signed = async {
             let account = acme::open_account(&http, &credentials).await?;
@@ -314,7 +314,7 @@ impl CertificateKeeper {
 
     /// The names for the cluster's own authority, which also signs for the versions behind a generated hostname.
     fn own_names(&self, name: &str) -> BTreeSet<String> {
-        let hostname = self.one_offs.replica.read(|state| {
+        let hostname = self.context.replica.read(|state| {
             let hostname = state.cluster().map(|(_, hostname)| hostname.to_owned());
             hostname.unwrap_or_default()
         });

@@ -46,7 +46,7 @@ impl Duty for RenewalInformation {
     }
 
     async fn attempt(&self, name: &mut String) -> AttemptOutcome {
-        let found = self.0.one_offs.replica.read(|state| {
+        let found = self.0.context.replica.read(|state| {
             let certificates = state.certificates();
             certificates
                 .authority

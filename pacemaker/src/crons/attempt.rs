@@ -15,11 +15,13 @@ use common::time::Span;
 use http::Method;
 use pacemaker_client::Waker;
 use pacemaker_core::crons::{CronCall, CronTarget};
+use pacemaker_core::records::crons::CronResult;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::blobs::{CronLogs, LogWriter};
+use crate::context::ClusterContext;
 use crate::crash_point::{Crash, CrashPoint};
 use crate::crons::choice::{CallGuard, Choice};
 use crate::crons::exchange::{self, BODY_READ_BYTES, BodyEnd, CompleteResponse};
@@ -28,7 +30,6 @@ use crate::crons::request::{self, Origin};
 use crate::crons::send_by::SendBy;
 use crate::one_off::OneOffs;
 use crate::wall_clock::WallClock;
-use pacemaker_core::records::crons::CronResult;
 
 /// How long one instance may take to accept a connection. A running node needs milliseconds, and there is still time
 /// to try another instance.
@@ -45,6 +46,7 @@ pub(super) struct Caller {
     pub(super) wall: WallClock,
     pub(super) choice: Choice,
     pub(super) logs: CronLogs,
+    pub(super) context: ClusterContext,
     pub(super) one_offs: OneOffs,
     pub(super) crash: Crash,
 }
@@ -201,7 +203,7 @@ impl Caller {
         let _awake = self.keep_awake(target);
         let (mut origin, mut next) = prepare(&call);
         let key = origin.key.as_ref();
-        origin.key = key.map(|key| self.one_offs.sealer.cron_key(key));
+        origin.key = key.map(|key| self.context.sealer.cron_key(key));
         let mut first = Some((stream, may_send));
         for _ in 0..=REDIRECTS_MAX {
             let now = self.wall.now();
@@ -259,7 +261,7 @@ impl Caller {
     /// Waits until an instance is awake. Returns the time until it must be asked again; none if it never sleeps.
     async fn wake(&self, target: CronTarget) -> Option<Duration> {
         let sleep = self
-            .one_offs
+            .context
             .replica
             .read(|state| state.sleep_of(target.instance))?;
         let waker = Waker::new(self.one_offs.nodes.clone(), &self.one_offs.node_token);

@@ -61,6 +61,11 @@ fn caller(logs: &std::path::Path) -> Caller {
         wall: WallClock::system(),
         choice: Choice::default(),
         logs: CronLogs::open(logs).unwrap(),
+        context: ClusterContext {
+            replica: Arc::default(),
+            sealer: Arc::new(Sealer::new("a key")),
+            programs: std::path::Path::new("/absent").into(),
+        },
         one_offs: OneOffs {
             replica: Arc::default(),
             sealer: Arc::new(Sealer::new("a key")),
@@ -68,7 +73,6 @@ fn caller(logs: &std::path::Path) -> Caller {
             node_token: Secret::new("a token".to_owned()),
             routers: common::public_url::RouterPorts::plain(80),
             tls: None,
-            programs: std::path::Path::new("/absent").into(),
         },
         crash: Crash(None),
     }

@@ -50,7 +50,7 @@ async fn view(api: Arc<Api>, _: Call) -> ApiResult<BucketView> {
 
 /// Tries the bucket out first: the first backup would be too late to find out.
 async fn keep(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> ApiResult<()> {
-    let sealer = &api.one_offs.sealer;
+    let sealer = &api.context.sealer;
     let bucket = call
         .body
         .bucket
@@ -125,7 +125,7 @@ async fn adopt(api: Arc<Api>, call: Call<(), NoQuery, AdoptRequest>) -> ApiResul
     // Backups of other clusters are theirs to delete.
     if key.starts_with(&format!("{cluster}/")) {
         for (number, bucket) in known {
-            let store = Store::open(&bucket, &api.one_offs.sealer, SHORT).ok();
+            let store = Store::open(&bucket, &api.context.sealer, SHORT).ok();
             let written = match store {
                 Some(store) => store.written(&key).await,
                 None => None,
@@ -162,7 +162,7 @@ async fn unknown(api: Arc<Api>, _: Call) -> ApiResult<UnknownBackups> {
     let known = || api.replica.read(State::known_objects);
     let mut all = UnknownBackups::default();
     for bucket in buckets.values() {
-        let found = match Store::open(bucket, &api.one_offs.sealer, SHORT) {
+        let found = match Store::open(bucket, &api.context.sealer, SHORT) {
             Ok(store) => store.unknown(&cluster, known).await,
             Err(error) => Err(error),
         };

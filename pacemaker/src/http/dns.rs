@@ -30,7 +30,7 @@ async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<DnsZoneView>> {
 }
 
 async fn set(api: Arc<Api>, call: Call<HostPattern, NoQuery, DnsZoneRequest>) -> ApiResult<()> {
-    let (name, sealer) = (call.path, &api.one_offs.sealer);
+    let (name, sealer) = (call.path, &api.context.sealer);
     if name.is_wildcard() {
         let why = "Name the zone without `*.`, as the provider lists it.";
         return Err(Failure::bad_request("zone_invalid", why));

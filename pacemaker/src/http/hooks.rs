@@ -42,7 +42,7 @@ pub(super) async fn take(
         ));
     };
     let repository = find(&api, application).await?;
-    let secrets = Secrets::open(&repository.secrets, &api.one_offs);
+    let secrets = Secrets::open(&repository.secrets, &api.context);
     let is_signed =
         secrets.is_some_and(|secrets| is_signed(forge, header, secrets.hook.reveal(), &body));
     if !is_signed {

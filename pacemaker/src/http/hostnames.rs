@@ -50,7 +50,7 @@ async fn of_routers(
     watch(&api, &query, |api, after| {
         let found = api.replica.read(|state| {
             let is_news = state.certificates().generation > after;
-            is_news.then(|| for_routers(state, &api.one_offs.sealer))
+            is_news.then(|| for_routers(state, &api.context.sealer))
         });
         Ok(found.map(|found| match caller.user() {
             Some(_) => without_keys(found),
@@ -82,7 +82,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewCertificate>) -> ApiResul
     if let Some(why) = out_of_time(read.from, read.until, at) {
         return Err(unusable(&why));
     }
-    let certificate = known(&api.one_offs.sealer, read, None);
+    let certificate = known(&api.context.sealer, read, None);
     let view = certificate.view();
     let command = Command::KeepCertificate(KeepCertificate { certificate, at });
     api.propose(call.key.once(command)).await?;
@@ -153,7 +153,7 @@ fn sealed(api: &Api, customer: NewExternalAccount) -> ApiResult<ExternalAccount>
     }
     Ok(ExternalAccount {
         key_id: customer.key_id,
-        key: seal_customer_key(&api.one_offs.sealer, &customer.key),
+        key: seal_customer_key(&api.context.sealer, &customer.key),
     })
 }
 
@@ -175,7 +175,7 @@ fn own_authority(api: &Api) -> ApiResult<OwnAuthority> {
     Ok(OwnAuthority {
         since,
         certificate,
-        key: seal_key(&api.one_offs.sealer, &key),
+        key: seal_key(&api.context.sealer, &key),
     })
 }
 

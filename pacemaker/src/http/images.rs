@@ -31,7 +31,7 @@ pub(super) async fn complete(
         }
     }
     if spec.images().next().is_some() {
-        Box::pin(resolve(&api.one_offs, workspace, names, spec))
+        Box::pin(resolve(&api.context, workspace, names, spec))
             .await
             .map_err(|error| refusal(&error))?;
     }

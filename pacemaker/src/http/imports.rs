@@ -73,7 +73,7 @@ async fn abandon(api: Arc<Api>, call: Call<Import, NoQuery>) -> ApiResult<()> {
 
 /// The service, if dumps are loaded next to its data.
 fn transfer(api: &Api, application: ApplicationId, service: &ServiceName) -> ApiResult<Transfer> {
-    let transfer = Transfer::of(application, service, &api.one_offs.means());
+    let transfer = Transfer::of(application, service, &api.context);
     let transfer = transfer.map_err(|error| not_copied(service, &error))?;
     let is_new = api.replica.read(State::protocol) >= ProtocolVersion::THIRD;
     if is_new && transfer.merges_databases() {

@@ -11,6 +11,7 @@ use common::keep::{self, KeptPath, SQLITE_EXTENSIONS};
 use common::manifest::Notice;
 use common::manifest::service::{self, MYSQL, POSTGRES};
 use common::protocol::ProtocolVersion;
+use common::size::ByteSize;
 use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, KeepPaths, Outcome};
@@ -119,8 +120,8 @@ async fn check_room(api: &Api, id: Option<ApplicationId>) -> ApiResult<()> {
         let needed: u64 = unkept.map(|files| files.bytes).sum();
         if needed > 0 && heart.report.load.disk_available < needed.saturating_add(DISK_KEPT_BYTES) {
             return Err(refusal(&format!(
-                "a copy of the {} MB that its instances have written does not fit on node {node}: free some disk space there",
-                needed.div_ceil(1 << 20)
+                "a copy of the {} that its instances have written does not fit on node {node}: free some disk space there",
+                ByteSize(needed)
             )));
         }
     }

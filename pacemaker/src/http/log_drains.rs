@@ -59,7 +59,7 @@ async fn add(
             "Only an operator of the whole cluster may add a drain without TLS: use syslog+tls:// or https://.",
         ));
     }
-    let url = api.one_offs.sealer.seal(SEALED_URL, text);
+    let url = api.context.sealer.seal(SEALED_URL, text);
     let command = Command::AddLogDrain(AddLogDrain {
         application: call.path,
         url: url.clone(),

@@ -118,7 +118,7 @@ async fn assignment(
             }
             Ok(Some(assignment))
         })?;
-        let sealer = &api.one_offs.sealer;
+        let sealer = &api.context.sealer;
         let disclosed = assignment.map(|one| secrets::disclose(one, &caller, sealer));
         disclosed.transpose()
     })

@@ -68,7 +68,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewChannel>) -> ApiResult<Ch
     let caller = &call.caller;
     let mut subscription = Subscription {
         kind,
-        address: api.one_offs.sealer.seal(ADDRESS, address),
+        address: api.context.sealer.seal(ADDRESS, address),
         receiver: receiver_of(kind, address).map_err(invalid)?,
         scope: Scope::Cluster,
         user: None,
@@ -213,7 +213,7 @@ async fn set_mail_server(
         return Err(invalid("a name and a password belong together"));
     }
     let password =
-        password.map(|password| api.one_offs.sealer.seal(MAIL_PASSWORD, password.reveal()));
+        password.map(|password| api.context.sealer.seal(MAIL_PASSWORD, password.reveal()));
     let server = MailServer {
         url,
         from,
@@ -240,7 +240,7 @@ async fn set_heartbeat(api: Arc<Api>, call: Call<(), NoQuery, HeartbeatRequest>)
         let receiver = receiver_of(ChannelKind::Webhook, url)
             .map_err(|reason| Failure::bad_request("channel_invalid", reason))?;
         let new = heartbeat.insert(Heartbeat {
-            address: api.one_offs.sealer.seal(ADDRESS, url),
+            address: api.context.sealer.seal(ADDRESS, url),
             receiver,
         });
         api.sender()

@@ -81,7 +81,7 @@ async fn put(api: Arc<Api>, call: Call<PluginName, NoQuery, Offered>) -> ApiResu
         hostname,
         port,
         username,
-        password: api.one_offs.sealer.seal(OFFER, password.reveal()),
+        password: api.context.sealer.seal(OFFER, password.reveal()),
         storage,
         connections,
         workspaces,
@@ -121,7 +121,7 @@ async fn check(api: Arc<Api>, call: Call<PluginName>) -> ApiResult<OfferChecked>
         FILESYSTEM => "The shared storage cannot be used".to_owned(),
         _ => format!("{}:{}", offer.hostname, offer.port),
     };
-    let checked = services::check(&call.path, offer, &api.one_offs.means()).await;
+    let checked = services::check(&call.path, offer, &api.context).await;
     let version = checked.map_err(|error| {
         Failure::new(
             StatusCode::BAD_GATEWAY,

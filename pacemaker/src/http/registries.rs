@@ -73,7 +73,7 @@ async fn add(
             mirror: mirror.clone(),
             username: username.clone(),
             access: api
-                .one_offs
+                .context
                 .sealer
                 .seal(&RegistryAccess::variable(&registry), &text),
         }),

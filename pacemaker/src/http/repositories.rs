@@ -64,7 +64,7 @@ async fn connect(
         keys: wanted.keys.unwrap_or(keys),
         hook,
     };
-    let secrets = secrets.seal(&api.one_offs);
+    let secrets = secrets.seal(&api.context);
     let repository = Repository {
         url: wanted.url,
         branch: wanted.branch,
@@ -107,7 +107,7 @@ fn known_secrets(api: &Api, wanted: &ConnectRepository) -> Option<Secrets> {
         let known = state.repository(application).ok()?;
         (known.url == wanted.url).then(|| known.secrets.clone())
     });
-    Secrets::open(&sealed?, &api.one_offs)
+    Secrets::open(&sealed?, &api.context)
 }
 
 /// Refuses addresses that git would take for an option, or for a program to run.

@@ -45,7 +45,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 fn key(api: &Api) -> RuleKey {
-    RuleKey::new(&api.one_offs.sealer.router_secret())
+    RuleKey::new(&api.context.sealer.router_secret())
 }
 
 async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<RulesView> {

@@ -100,7 +100,7 @@ async fn start(
     let (node, assigned) = api.one_offs.draw(call.path, instance_type, &[])?;
     let words = serde_json::to_string(&wanted.command);
     let words = words.map_err(|error| Failure::internal("serializing a command", &error))?;
-    let sealed = api.one_offs.sealer.seal(SEALED_COMMAND, &words);
+    let sealed = api.context.sealer.seal(SEALED_COMMAND, &words);
     let command = Command::StartRun(told(node, &assigned, program, Some(sealed)));
     job_started(&api.propose(call.key.once(command)).await?, Vec::new())
 }

@@ -53,7 +53,7 @@ fn confirm(api: &Api, Authenticator { key, code }: &Authenticator) -> ApiResult<
     let step = parsed.step_of(code.reveal(), wall_clock());
     Ok(SecondFactor {
         step: step.ok_or_else(|| invalid(CODE_REFUSED, WRONG_CODE))?,
-        key: api.one_offs.sealer.seal(KEY, key.reveal()),
+        key: api.context.sealer.seal(KEY, key.reveal()),
     })
 }
 
@@ -77,7 +77,7 @@ pub(super) fn check_code(
         )
     })?;
     api.logins.guesses.take_code(person)?;
-    let key = api.one_offs.sealer.open(KEY, &factor.key.0);
+    let key = api.context.sealer.open(KEY, &factor.key.0);
     let key = key.map_err(|error| Failure::internal("decrypting a second factor", &error))?;
     match TotpKey::parse(&key).and_then(|key| key.step_of(code.reveal(), wall_clock())) {
         Some(step) if step > factor.step => {

@@ -60,7 +60,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn sizes(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<ServiceSize>> {
-    Ok(services::sizes(call.path, &api.one_offs.means()).await)
+    Ok(services::sizes(call.path, &api.context).await)
 }
 
 async fn back_up(
@@ -155,7 +155,7 @@ async fn download(
     })?;
     let is_import = false;
     note(&api, &caller, (application, service.clone()), is_import).await?;
-    let content = backups::read(&api.one_offs, &api.packages, &backup).await;
+    let content = backups::read(&api.context, &api.packages, &backup).await;
     let content = content.map_err(|error| not_copied(&service, &error))?;
     Ok(Body::from_stream(content).into_response())
 }
@@ -179,7 +179,7 @@ async fn export(
     caller: Caller,
     Path((application, service)): Path<(ApplicationId, ServiceName)>,
 ) -> ApiResult<Response> {
-    let transfer = Transfer::of(application, &service, &api.one_offs.means());
+    let transfer = Transfer::of(application, &service, &api.context);
     let transfer = transfer.map_err(|error| not_copied(&service, &error))?;
     let is_import = false;
     note(&api, &caller, (application, service.clone()), is_import).await?;
@@ -197,7 +197,7 @@ async fn import(
     Path((application, service)): Path<(ApplicationId, ServiceName)>,
     request: Request,
 ) -> ApiResult<()> {
-    let transfer = Transfer::of(application, &service, &api.one_offs.means());
+    let transfer = Transfer::of(application, &service, &api.context);
     let transfer = transfer.map_err(|error| not_copied(&service, &error))?;
     if transfer.copies() != Copies::All {
         let why =
@@ -254,7 +254,7 @@ async fn move_to(
 ) -> ApiResult<OrderAccepted> {
     let (application, service) = call.path;
     // A server that is not running cannot tell its version, but may be moved to a node where it can run.
-    let version = services::version(application, &service, &api.one_offs.means()).await;
+    let version = services::version(application, &service, &api.context).await;
     if let Ok(version) = version {
         let (moved, node) = ((application, &service), call.body.node);
         api.replica

@@ -97,7 +97,7 @@ async fn change(
             None => None,
             Some(value) if is_possible(value.reveal()) => Some(match is_secret {
                 true => Value::Secret(
-                    api.one_offs
+                    api.context
                         .sealer
                         .seal(change.name.as_str(), value.reveal()),
                 ),

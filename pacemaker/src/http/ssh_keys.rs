@@ -69,7 +69,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewSshKey>) -> ApiResult<Ssh
         Failure::bad_request("key_invalid", format!("The key cannot be used: {why}."))
     })?;
     let created = wall_clock();
-    let token = keys::token(&api.one_offs.sealer, &key.fingerprint, created);
+    let token = keys::token(&api.context.sealer, &key.fingerprint, created);
     let command = Command::AddSshKey(AddSshKey {
         person,
         name: key.name,

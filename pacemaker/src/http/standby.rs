@@ -35,7 +35,7 @@ async fn activity(
     call: Call<(ApplicationId, ServiceName)>,
 ) -> ApiResult<DatabaseActivity> {
     let (application, service) = call.path;
-    let activity = services::activity(application, &service, &api.one_offs.means()).await;
+    let activity = services::activity(application, &service, &api.context).await;
     activity.map_err(|error| {
         let why = format!("Could not inspect `{service}`: {error}.");
         match error.kind() {

@@ -76,7 +76,7 @@ pub(crate) async fn tell_key(api: Arc<Api>, call: Call) -> ApiResult<ApiProxyKey
 }
 
 fn key(api: &Api) -> Secret {
-    api.one_offs.sealer.password("the doors at routers")
+    api.context.sealer.password("the doors at routers")
 }
 
 /// The address in a header that has the key. Digests are compared, so that the duration reveals nothing.

@@ -13,8 +13,8 @@ use pacemaker_core::records::applications::{Application, VersionGoal};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::context::ClusterContext;
 use crate::duties::{AttemptOutcome, Duty, propose_as_platform};
-use crate::one_off::OneOffs;
 use crate::raft::Proposer;
 
 /// The time between two checks without a webhook.
@@ -30,7 +30,7 @@ const JOB_PATIENCE: Duration = Duration::from_secs(3600);
 #[derive(Clone, Debug)]
 pub(crate) struct ImageUpdates {
     proposer: Proposer,
-    one_offs: OneOffs,
+    context: ClusterContext,
     /// The time of this leader's last check of each application.
     checked: BTreeMap<ApplicationId, Instant>,
     hooked: Arc<Mutex<BTreeSet<ApplicationId>>>,
@@ -77,10 +77,10 @@ impl Duty for ImageUpdates {
 }
 
 impl ImageUpdates {
-    pub(crate) fn new(proposer: &Proposer, one_offs: &OneOffs) -> Self {
+    pub(crate) fn new(proposer: &Proposer, context: &ClusterContext) -> Self {
         Self {
             proposer: proposer.clone(),
-            one_offs: one_offs.clone(),
+            context: context.clone(),
             checked: BTreeMap::new(),
             hooked: Arc::default(),
         }
@@ -93,7 +93,7 @@ impl ImageUpdates {
         if body.contains("\"pull\"") && !body.contains("\"push\"") {
             return;
         }
-        let all: Vec<_> = self.one_offs.replica.read(|state| {
+        let all: Vec<_> = self.context.replica.read(|state| {
             state
                 .applications()
                 .values()
@@ -124,7 +124,7 @@ impl ImageUpdates {
                 .then_some(())
         };
         // If the job is still running, the deployment is refused, and the log says so.
-        tokio::time::timeout(JOB_PATIENCE, self.one_offs.replica.wait_for(is_idle))
+        tokio::time::timeout(JOB_PATIENCE, self.context.replica.wait_for(is_idle))
             .await
             .ok();
     }
@@ -136,16 +136,16 @@ impl ImageUpdates {
     }
 
     async fn update(&self, id: ApplicationId) -> Result<(), String> {
-        let read = || self.one_offs.replica.read(|state| repetition(state, id));
+        let read = || self.context.replica.read(|state| repetition(state, id));
         let Some((before, names)) = read() else {
             return Ok(());
         };
         let mut deploy = before.clone();
         let resolved =
-            super::resolve(&self.one_offs, &before.workspace, names, &mut deploy.spec).await;
+            super::resolve(&self.context, &before.workspace, names, &mut deploy.spec).await;
         resolved.map_err(|error| error.to_string())?;
         // An image that failed, or was rolled back, is not deployed again.
-        let is_new = self.one_offs.replica.read(|state| {
+        let is_new = self.context.replica.read(|state| {
             let mut versions = state
                 .applications()
                 .get(&id)

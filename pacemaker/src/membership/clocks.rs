@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use common::api::{CLOCK_DIFFERENCE_MAX, CLOCK_INTERVAL, ClusterStatus};
 use common::id::NodeId;
 use common::node::Node;
-use common::time::Timestamp;
+use common::time::{Span, Timestamp};
 use pacemaker_client::Comparison;
 use pacemaker_client::tls::wall_clock;
 
@@ -152,13 +152,8 @@ fn differs(ahead_ms: i64) -> bool {
 
 /// `12 s ahead of`, in one unit.
 pub(super) fn in_words(ahead_ms: i64) -> String {
-    let seconds = ahead_ms.unsigned_abs() / 1000;
-    let long = match seconds {
-        0..=119 => format!("{}.{} s", seconds, ahead_ms.unsigned_abs() % 1000 / 100),
-        120..=7199 => format!("{} min", seconds / 60),
-        7200..=170_999 => format!("{} h", (seconds + 1_800) / 3600),
-        _ => format!("{} days", (seconds + 43_200) / 86_400),
-    };
+    // A clock that is an hour off is measured as a little less.
+    let long = Span(ahead_ms.unsigned_abs().saturating_mul(1001) / 1000).rounded();
     let side = if ahead_ms < 0 { "behind" } else { "ahead of" };
     format!("{long} {side}")
 }

@@ -120,7 +120,7 @@ impl Findings<'_> {
         let name = self.name(node);
         let seconds = SLOW_WRITE.duration().as_secs_f32();
         let slow = is_slow(check).then(|| format!(
-            "The disk of {name} takes more than {seconds} s for a write: find the cause with `iostat -x 1` there, or move its work away with `pm node drain {node}`."
+            "The disk of {name} takes more than {seconds}s for a write: find the cause with `iostat -x 1` there, or move its work away with `pm node drain {node}`."
         ));
         let fill = check.disk.map(|disk| disk.fill);
         let full = fill.filter(|fill| fill.percent() >= FULL_PERCENT && fill.free < ROOMY_BYTES);

@@ -11,6 +11,7 @@ use common::api::{ClusterStatus, MemberPart, MemberView};
 use common::id::{Generation, NodeId};
 use common::node::{Node, NodeState, Role};
 use common::protocol::ProtocolVersion;
+use common::size::ByteSize;
 use common::time::{Span, Timestamp};
 use host::{free_bytes, used_bytes};
 use pacemaker_client::Comparison;
@@ -362,9 +363,9 @@ fn problems_of_member(
         problems.push(format!("{name} is {lag} log entries behind."));
     }
     if let Some(free) = member.disk_available.filter(|free| *free < DISK_LOW_BYTES) {
-        let free = free / (1024 * 1024);
+        let free = ByteSize(free);
         problems.push(format!(
-            "The disk of {name} has {free} MiB left for its log: `pm cluster disk` shows what takes the space."
+            "The disk of {name} has {free} left for its log: `pm cluster disk` shows what takes the space."
         ));
     }
     match member.certificate_expires {

@@ -77,7 +77,7 @@ impl Sender {
             .await
         };
         let in_time = tokio::time::timeout(patience, sending).await;
-        in_time.unwrap_or_else(|_| Err(format!("no response within {} s", patience.as_secs())))
+        in_time.unwrap_or_else(|_| Err(format!("no response within {}s", patience.as_secs())))
     }
 }
 

@@ -9,7 +9,8 @@ use pacemaker_core::services::{CleanupKind, ServiceCleanup, Source};
 
 use super::providing::{ServiceDuty, in_time};
 use super::servers::ManagedService;
-use super::{ProviderContext, existing, provider};
+use super::{existing, provider};
+use crate::context::ClusterContext;
 use crate::duties::AttemptOutcome;
 
 /// The pauses between attempts, which become long, because this is not urgent.
@@ -23,7 +24,7 @@ impl ServiceDuty {
         pauses: &mut Backoff,
     ) -> AttemptOutcome {
         let is_wanted = self
-            .means
+            .context
             .replica
             .read(|state| state.wants_cleanup(cleanup));
         if !is_wanted {
@@ -47,9 +48,9 @@ impl ServiceDuty {
     }
 
     async fn clean_up_once(&self, cleanup: &ServiceCleanup) -> io::Result<()> {
-        let ProviderContext {
+        let ClusterContext {
             replica, sealer, ..
-        } = &self.means;
+        } = &self.context;
         let service = &cleanup.service;
         let source = replica.read(|state| state.source_of(cleanup.application, service));
         let is_removed = cleanup.task == CleanupKind::Remove;
@@ -68,7 +69,7 @@ impl ServiceDuty {
         let Some(application) = application.filter(|_| !has_none) else {
             return Ok(());
         };
-        let order = existing(&application, service, &self.means)?;
+        let order = existing(&application, service, &self.context)?;
         let provider = provider(&order)?;
         match is_removed {
             true => in_time(provider.remove(order)).await,

@@ -15,17 +15,18 @@ use common::id::{ApplicationId, Generation, JobId, ServiceName};
 use host::Backoff;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, Outcome, RecordServices, Rejection};
+use pacemaker_core::records::applications::Application;
 use pacemaker_core::services::{CleanupKind, ServiceCleanup, ServiceGoal, ServiceWork, Source};
 use serde_json::{Map, Value};
 
 use super::cleanup::PAUSES;
 use super::servers::ManagedService;
-use super::{PATIENCE, ProviderContext, ServiceRequest, provider};
+use super::{PATIENCE, ServiceRequest, provider};
 use crate::blobs::JobLogs;
+use crate::context::ClusterContext;
 use crate::duties::{AttemptOutcome, Duty};
 use crate::raft::{ProposeError, Proposer};
 use crate::sealing::Sealer;
-use pacemaker_core::records::applications::Application;
 
 /// The pause between two attempts at what a job waits for.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -39,7 +40,7 @@ const OPEN: [&str; 9] = [
 /// The duty to provide services; clones share the logs.
 #[derive(Clone, Debug)]
 pub(crate) struct ServiceDuty {
-    pub(super) means: ProviderContext,
+    pub(super) context: ClusterContext,
     /// Users who wait for a job can read the reason here.
     logs: JobLogs,
     pub(super) leading: TermProposer,
@@ -100,9 +101,9 @@ impl Duty for ServiceDuty {
 }
 
 impl ServiceDuty {
-    pub(crate) fn new(proposer: &Proposer, means: ProviderContext, logs: &JobLogs) -> Self {
+    pub(crate) fn new(proposer: &Proposer, context: ClusterContext, logs: &JobLogs) -> Self {
         Self {
-            means,
+            context,
             logs: logs.clone(),
             leading: TermProposer {
                 proposer: proposer.clone(),
@@ -125,7 +126,7 @@ impl ServiceDuty {
         let made = tokio::select! {
             biased;
             // An aborted job's work must not undo what a later one has done.
-            () = self.means.replica.wait_for(has_ended) => return AttemptOutcome::Done,
+            () = self.context.replica.wait_for(has_ended) => return AttemptOutcome::Done,
             made = self.carry_out(work) => made,
         };
         let credentials = match made {
@@ -161,7 +162,7 @@ impl ServiceDuty {
 
     /// Reports which services a deployment no longer uses, because a name may have been mistyped.
     async fn tell_left(&self, work: &ServiceWork) {
-        let left: Vec<String> = self.means.replica.read(|state| {
+        let left: Vec<String> = self.context.replica.read(|state| {
             let application = state.applications().get(&work.application);
             let before = application.and_then(Application::current_version);
             let before = before
@@ -187,7 +188,7 @@ impl ServiceDuty {
     /// Reports which new services the application will not use, because its settings override them: it may have
     /// received a `.env` file before its first deployment.
     async fn tell_overridden(&self, work: &ServiceWork) {
-        let warnings = self.means.replica.read(|state| {
+        let warnings = self.context.replica.read(|state| {
             let application = state.applications().get(&work.application)?;
             let before = application.current_version();
             let before = before.map_or(&[][..], |version| &version.spec.services);
@@ -208,7 +209,7 @@ impl ServiceDuty {
     async fn tell_without_standby(&self, work: &ServiceWork) {
         for service in work.services.iter().filter(|service| service.standby) {
             let source = self
-                .means
+                .context
                 .replica
                 .read(|state| state.source_of(work.application, service));
             if !matches!(source, Source::Own(_)) {
@@ -222,11 +223,11 @@ impl ServiceDuty {
     }
 
     async fn carry_out(&self, work: &ServiceWork) -> io::Result<ServiceCredentials> {
-        let ProviderContext {
+        let ClusterContext {
             replica,
             sealer,
             programs,
-        } = &self.means;
+        } = &self.context;
         let mut credentials = ServiceCredentials::new();
         for service in &work.services {
             let named = |error: io::Error| {

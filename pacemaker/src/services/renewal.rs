@@ -15,7 +15,7 @@ const PAUSE: Duration = Duration::from_secs(30);
 impl ServiceDuty {
     /// Makes a new release of an application that has outdated addresses of its servers.
     pub(super) async fn renew(&self, application: ApplicationId) -> AttemptOutcome {
-        let replica = &self.means.replica;
+        let replica = &self.context.replica;
         let is_misled = |state: &State| state.is_misled(application);
         if !replica.read(is_misled) {
             return AttemptOutcome::Done;

@@ -16,7 +16,8 @@ use tokio::io::DuplexStream;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 
 use super::beside::{DataBeside, Swap};
-use super::{Provider, ProviderContext, ServiceRequest, WalReader, existing, provider};
+use super::{Provider, ServiceRequest, WalReader, existing, provider};
+use crate::context::ClusterContext;
 use crate::thread::spawn_blocking;
 
 /// The buffer between a thread and the reader of its output.
@@ -49,7 +50,7 @@ impl Transfer {
     pub(crate) fn of(
         application: ApplicationId,
         service: &ServiceName,
-        means: &ProviderContext,
+        context: &ClusterContext,
     ) -> io::Result<Self> {
         let find = |state: &State, id: ApplicationId, name: &ServiceName| {
             let application = state.applications().get(&id)?;
@@ -57,7 +58,7 @@ impl Transfer {
             let service = services.find(|one| one.name == *name)?.clone();
             Some((application.clone(), service))
         };
-        let found = means.replica.read(|state| {
+        let found = context.replica.read(|state| {
             let (found, service) = find(state, application, service)?;
             match state.source_of(found.id, &service) {
                 Source::Borrowed(origin) => find(state, origin.application, &origin.service),
@@ -66,7 +67,7 @@ impl Transfer {
         });
         let absent = || io::Error::new(io::ErrorKind::NotFound, "there is no such service");
         let (application, service) = found.ok_or_else(absent)?;
-        let order = existing(&application, &service, means)?;
+        let order = existing(&application, &service, context)?;
         let provider = provider(&order)?;
         Ok(Self { provider, order })
     }

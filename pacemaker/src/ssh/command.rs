@@ -111,8 +111,8 @@ impl SessionCommand {
         (line, terminal): (String, Option<Terminal>),
         input: impl Stream<Item = Vec<u8>> + Send + 'static,
     ) -> Result<RunningTask, String> {
-        let one_offs = &self.server.one_offs;
-        let workspace = one_offs
+        let (context, one_offs) = (&self.server.context, &self.server.one_offs);
+        let workspace = context
             .replica
             .read(|state| state.session_workspace(&self.user.rights));
         // No application has this name, so the sandbox gets nothing of any. It also spreads sessions over the hearts.

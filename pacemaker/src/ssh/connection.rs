@@ -73,7 +73,7 @@ pub(super) async fn serve(
 impl SshServer {
     fn rights_of(&self, token: &Secret) -> Option<Rights> {
         let hash = token_hash(token.reveal());
-        self.one_offs
+        self.context
             .replica
             .read(|state| Some(state.holder(&hash)?.rights))
     }
@@ -81,10 +81,10 @@ impl SshServer {
     fn user_of(&self, key: &PublicKey) -> Option<SshUser> {
         let fingerprint = keys::fingerprint(key);
         let key = self
-            .one_offs
+            .context
             .replica
             .read(|state| state.ssh_key(&fingerprint).cloned())?;
-        let token = keys::token(&self.one_offs.sealer, &fingerprint, key.created);
+        let token = keys::token(&self.context.sealer, &fingerprint, key.created);
         Some(SshUser {
             name: key.person,
             rights: self.rights_of(&token)?,
@@ -160,7 +160,7 @@ impl Handler for SshConnection {
         _: &mut Session,
     ) -> Result<(), Error> {
         let command = self.command()?;
-        let line = self.server.one_offs.replica.read(|state| {
+        let line = self.server.context.replica.read(|state| {
             let (workspace, application, service) =
                 state.forwarded_service(host, &command.user.rights)?;
             let [workspace, application, service] =

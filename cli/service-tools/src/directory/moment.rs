@@ -87,7 +87,7 @@ pub(super) fn copy(live: &Path, target: &Path) -> io::Result<Span> {
         }
     }
     Err(io::Error::other(format!(
-        "their last changes could not be read within a freeze of {} s",
+        "their last changes could not be read within a freeze of {}s",
         FREEZE_LIMIT.as_secs()
     )))
 }

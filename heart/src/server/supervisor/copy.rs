@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use common::replication::{Lineage, Partner, ServerStage};
+use common::size::ByteSize;
 use host::{free_bytes, sync_directory};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -18,8 +19,6 @@ use super::standby::blocking;
 use crate::clock::BootTime;
 use crate::server::PASSWORD;
 use crate::server::postgres::{LIVE, newest, remove_partial_copies};
-
-const MEGABYTE: u64 = 1 << 20;
 
 /// Kills a process group when it is dropped. `pg_basebackup` has a child that would outlive it.
 struct ProcessGroup(Option<Pid>);
@@ -49,8 +48,8 @@ pub(super) async fn replace_data(
     }
     member.set_stage(ServerStage::Copying);
     log(&format!(
-        "copying {} MB from the primary on node {}",
-        lineage.bytes.div_ceil(MEGABYTE),
+        "copying {} from the primary on node {}",
+        ByteSize(lineage.bytes),
         primary.node
     ));
     let copy = partial_name(member);

@@ -12,6 +12,7 @@ use common::api::{
 };
 use common::id::{ApplicationId, NodeId, WorkspaceStub};
 use common::rights::UserRole;
+use common::size::ByteSize;
 use futures_util::future::join_all;
 use http::StatusCode;
 use maud::{Markup, html};
@@ -20,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::jobs::failed_deployment;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::graph::{has_request_count, is_measured, spark};
-use crate::labels::{Tone, author, bytes, current, milli, missing, standing, state, time, word};
+use crate::labels::{Tone, author, current, milli, missing, standing, state, time, word};
 use crate::page::{FormResponse, Page, Section, form, go, page};
 use crate::{Console, problems};
 
@@ -250,7 +251,7 @@ fn table(rows: &[ApplicationRow<'_>], sort: SortColumn, silent: &[NodeId]) -> Ma
                         @if row.has_failed_deployment { (state(Tone::Bad, "Deployment failed")) }
                     }
                     td .wide { (requests(row.points, silent)) }
-                    td .wide { @match memory { Some(point) => (bytes(point.memory)), None => "–" } }
+                    td .wide { @match memory { Some(point) => (ByteSize(point.memory)), None => "–" } }
                     td .wide { (version(view)) }
                 }
             } }

@@ -18,7 +18,7 @@ use maud::{Markup, html};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::follow::{self, Resume};
-use crate::labels::{Tone, author, capitalized, changed_variables, counted, state, time, took};
+use crate::labels::{Tone, author, capitalized, changed_variables, counted, state, time};
 use crate::output::{Lines, last_lines, viewer};
 use crate::page::{FormResponse, Page, Section, ask, form, go, page, sentence};
 use crate::tails::Log;
@@ -155,7 +155,7 @@ fn phases(job: &Job) -> Markup {
             li .(tone.class()) {
                 span .name { (steps.first().map_or("", name)) }
                 span .unseen { (words) }
-                @if let Some((started, ended)) = started.zip(ended) { small { (took(ended.since(started))) } }
+                @if let Some((started, ended)) = started.zip(ended) { small { (ended.since(started).rounded()) } }
             }
         } }
     }

@@ -12,11 +12,12 @@ use common::id::NodeId;
 use common::instance::InstanceState;
 use common::node::{Node, NodeState};
 use common::rights::UserRole;
+use common::size::ByteSize;
 use maud::{Markup, html};
 
 use crate::api_calls::{PageResult, Visitor};
 use crate::graph::{Line, graph, spark};
-use crate::labels::{Tone, bytes, capitalized, milli, state, time, word};
+use crate::labels::{Tone, capitalized, milli, state, time, word};
 use crate::page::{FormResponse, Page, Section, ask, form, go, page, sentence};
 use crate::{Console, problems};
 
@@ -80,8 +81,8 @@ fn row(entry: &NodeEntry, series: Option<&NodeSeries>, leader: Option<NodeId>) -
                 (Some(series), Some(point)) => {
                     td .wide { (spark(cpu(series), "CPU in the last hour"))
                         span .figure { (milli(point.cpu_milli.unwrap_or(0))) " of " (milli(series.cores_milli)) } }
-                    td .wide { (bytes(point.memory)) " of " (bytes(series.memory_size)) }
-                    td { (bytes(point.disk_free)) small { "of " (bytes(series.disk_size)) } }
+                    td .wide { (ByteSize(point.memory)) " of " (ByteSize(series.memory_size)) }
+                    td { (ByteSize(point.disk_free)) small { "of " (ByteSize(series.disk_size)) } }
                 }
                 _ => { td .wide { "–" } td .wide { "–" } td { "–" } }
             }
@@ -184,8 +185,8 @@ fn graphs(series: Option<&NodeSeries>) -> Markup {
     html! {
         div .graphs {
             (graph("CPU", &line(|point| point.cpu_milli), milli))
-            (graph("Memory", &line(|point| point.cpu_milli.and(Some(point.memory))), bytes))
-            (graph("Free disk", &line(|point| point.cpu_milli.and(Some(point.disk_free))), bytes))
+            (graph("Memory", &line(|point| point.cpu_milli.and(Some(point.memory))), |bytes| ByteSize(bytes).to_string()))
+            (graph("Free disk", &line(|point| point.cpu_milli.and(Some(point.disk_free))), |bytes| ByteSize(bytes).to_string()))
         }
     }
 }

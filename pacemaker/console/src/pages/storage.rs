@@ -8,12 +8,13 @@ use common::api::applications::{LIST, ServiceView};
 use common::api::disks::{CROWDED_PERCENT, NodeDisk, USAGE};
 use common::api::{ApplicationFilter, ApplicationView, NoQuery};
 use common::rights::UserRole;
+use common::size::ByteSize;
 use maud::{Markup, html};
 use serde::Deserialize;
 
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
-use crate::labels::{Tone, bytes, state, time};
+use crate::labels::{Tone, state, time};
 use crate::page::{Page, Section, page, sentence};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -76,7 +77,7 @@ fn backups(views: &[ApplicationView]) -> Markup {
                         small { (view.workspace) }
                     }
                     td { (state(tone, words)) }
-                    td { @if let Some(last) = service.backups.first() { (time(last.at)) small { (bytes(last.size)) } } @else { "–" } }
+                    td { @if let Some(last) = service.backups.first() { (time(last.at)) small { (ByteSize(last.size)) } } @else { "–" } }
                     td .wide { @if let Some(plan) = service.plan { "Every " (plan.hours) " h, last " (plan.keep) " kept" } @else { "Off" } }
                     td .wide { @if let Some(test) = service.tests.first() { (time(test.at)) } @else { "–" } }
                 } } }
@@ -112,7 +113,7 @@ fn disk(node: &NodeDisk) -> Markup {
                 h3 { a href={ "/machines/" (node.node) } { (node.name) } }
                 @if node.failure.is_none() {
                     (state(tone, &format!("{percent}% full")))
-                    span { (bytes(node.fill.free)) " free; Paasmaker itself uses " (bytes(node.platform)) }
+                    span { (ByteSize(node.fill.free).to_string()) " free; Paasmaker itself uses " (ByteSize(node.platform).to_string()) }
                 }
             }
             @if let Some(why) = &node.failure { p .trouble { "Could not measure the disk: " (sentence(why)) } }
@@ -124,8 +125,8 @@ fn disk(node: &NodeDisk) -> Markup {
                     } }
                     tbody { @for one in &node.applications { tr {
                         th scope="row" { (one.name) " " span .hint { (one.workspace) } }
-                        td { (bytes(one.total())) }
-                        @for size in [one.data, one.backups, one.versions, one.logs, one.cache] { td .wide { (bytes(size)) } }
+                        td { (ByteSize(one.total()).to_string()) }
+                        @for size in [one.data, one.backups, one.versions, one.logs, one.cache] { td .wide { (ByteSize(size).to_string()) } }
                     } } }
                 }
             }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use common::id::{ApplicationId, VersionNumber, WorkspaceId, WorkspaceStub};
 use common::job::{JobKind, StepName};
+use common::size::ByteSize;
 use common::workspace::WorkspaceLimits;
 use serde::{Deserialize, Serialize};
 
@@ -255,7 +256,7 @@ fn limits_in_words(limits: WorkspaceLimits) -> String {
         limits.instances.map(|count| format!("{count} instances")),
         limits
             .memory
-            .map(|bytes| format!("{bytes} bytes of memory")),
+            .map(|bytes| format!("{} of memory", ByteSize(bytes))),
         limits.services.map(|count| format!("{count} services")),
     ];
     let all: Vec<String> = all.into_iter().flatten().collect();

@@ -181,7 +181,7 @@ impl State {
             // The log's time may be ahead of every clock.
             let wait = until.since(now).0.div_ceil(1000);
             busy(format!(
-                "node {id} ({name}) is down, and an exclusive instance may still run there: it can be removed in {wait} s"
+                "node {id} ({name}) is down, and an exclusive instance may still run there: it can be removed in {wait}s"
             ))
         })
     }

@@ -3,6 +3,7 @@
 
 use common::api::statistics::NodeSeries;
 use common::id::{ApplicationId, NodeId};
+use common::size::ByteSize;
 use common::time::Span;
 
 use super::Alert;
@@ -57,7 +58,7 @@ impl State {
         }
         let seconds = median_us / 1_000_000;
         let text = format!(
-            "Half of the {requests} requests in the last minute took more than {seconds} s.\n`pm top {typed}` shows its instances."
+            "Half of the {requests} requests in the last minute took more than {seconds}s.\n`pm top {typed}` shows its instances."
         );
         self.alert(id, "requests", "requests are slow", &text)
     }
@@ -121,9 +122,9 @@ pub fn disk_forecast(series: &NodeSeries, step: Span) -> Option<Alert> {
     };
     let title = format!("The disk of {} will be full {when}", series.name);
     let text = format!(
-        "It has {} MB free, and loses {} MB per day.\n`pm cluster disk` shows what takes the space.",
-        left / 1_000_000,
-        loss / 1_000_000
+        "It has {} free, and loses {} per day.\n`pm cluster disk` shows what takes the space.",
+        ByteSize(left),
+        ByteSize(loss)
     );
     Some(Alert::new(
         Scope::Cluster,

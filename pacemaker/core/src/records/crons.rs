@@ -310,12 +310,6 @@ impl From<CronResult> for RunPhase {
 }
 
 impl CronRun {
-    /// The application that the cron belongs to.
-    #[must_use]
-    pub fn owner(&self) -> ApplicationId {
-        self.application
-    }
-
     /// True while this attempt is running. Its runner checks this before it continues.
     #[must_use]
     pub fn is_running(&self, attempt: u32) -> bool {

@@ -195,7 +195,7 @@ fn answer(wait: Option<Duration>) -> ApiResult<()> {
         "too_many_attempts",
         "Too many wrong attempts.",
         format!(
-            "There were too many failed logins. Try again in {seconds} s, or ask an administrator for an invitation to choose a new password."
+            "There were too many failed logins. Try again in {seconds}s, or ask an administrator for an invitation to choose a new password."
         ),
     )
     .with_header(RETRY_AFTER, seconds))

@@ -133,7 +133,7 @@ async fn remove(api: Arc<Api>, call: Call<NodeId, NodeRemoval>) -> ApiResult<()>
             "busy",
             "The node is silent.",
             format!(
-                "Node {node} has not reported for {} s. After {ttl} of silence, it is considered down: its instances are replaced on other nodes, and it can be removed. Try again then.",
+                "Node {node} has not reported for {}s. After {ttl} of silence, it is considered down: its instances are replaced on other nodes, and it can be removed. Try again then.",
                 silent_for.0 / 1000
             ),
         ));

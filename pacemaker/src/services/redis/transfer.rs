@@ -10,6 +10,7 @@
 
 use std::io::{self, BufRead, BufReader, Write};
 
+use common::size::ByteSize;
 use flate2::bufread::MultiGzDecoder;
 
 use super::wire::{Wire, copy_word, read_length, read_word, write_command, write_word};
@@ -91,9 +92,9 @@ fn copy_out(
         };
         let key = key.strip_prefix(prefix.as_bytes()).unwrap_or(key);
         if length > VALUE_MAX_BYTES {
-            let (key, most) = (String::from_utf8_lossy(key), VALUE_MAX_BYTES >> 20);
+            let (key, most) = (String::from_utf8_lossy(key), ByteSize(VALUE_MAX_BYTES));
             let why = format!(
-                "key `{key}` has more than {most} MB, which is too large for any Redis to import"
+                "key `{key}` has more than {most}, which is too large for any Redis to import"
             );
             return Err(io::Error::other(why));
         }

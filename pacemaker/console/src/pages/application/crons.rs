@@ -12,7 +12,7 @@ use maud::{Markup, html};
 
 use super::{ApplicationPage, add_cron};
 use crate::api_calls::{PageResult, Visitor};
-use crate::labels::{Tone, state, time, took, word};
+use crate::labels::{Tone, state, time, word};
 use crate::output::{Lines, viewer};
 use crate::page::{FormResponse, Page, ask, form, go, page, sentence};
 use crate::{Console, schedule};
@@ -64,7 +64,7 @@ async fn show(visitor: Visitor, id: ApplicationId, asked: RunFilter) -> PageResu
                         th scope="row" { a href=(shown.path(&format!("/runs/{}", run.id))) { (run.cron) } }
                         td { (run_state(run)) }
                         td { (time(run.scheduled)) }
-                        td .wide { @if let Some(length) = run.duration { (took(length)) } }
+                        td .wide { @if let Some(length) = run.duration { (length.rounded()) } }
                     }
                 } } }
             }
@@ -149,7 +149,7 @@ async fn show_run(
             dl .facts {
                 dt { "State" } dd { (run_state(&run)) }
                 dt { "Due" } dd { (time(run.scheduled)) }
-                @if let Some(length) = run.duration { dt { "Duration" } dd { (took(length)) } }
+                @if let Some(length) = run.duration { dt { "Duration" } dd { (length.rounded()) } }
                 @if let Some(status) = run.status { dt { "HTTP status" } dd { (status) } }
                 dt { "Attempts" } dd { (run.attempts) }
             }

@@ -11,6 +11,8 @@ use common::api::{
 };
 use common::id::{ApplicationId, InstanceId, InstanceTypeName};
 use common::instance::{InstanceGoal, InstanceState};
+use common::size::ByteSize;
+use common::time::latency;
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -19,7 +21,7 @@ use super::{ApplicationPage, trouble, watch};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
 use crate::graph::{Line, graph, has_request_count, is_measured};
-use crate::labels::{Tone, bytes, count_running, latency, milli, missing, state, time, word};
+use crate::labels::{Tone, count_running, milli, missing, state, time, word};
 use crate::page::{FormResponse, Page, ask, form, go, page};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -135,7 +137,7 @@ fn graphs(range: Range, statistics: Option<&Statistics>) -> Markup {
         }]
     };
     let per_second = |count: u64| format!("{}/s", milli(count * 1000 / seconds));
-    let traffic = |count: u64| format!("{}/s", bytes(count / seconds));
+    let traffic = |count: u64| format!("{}/s", ByteSize(count / seconds));
     html! {
         div .ranges {
             @for (one, name, ..) in Range::ALL {
@@ -155,7 +157,7 @@ fn graphs(range: Range, statistics: Option<&Statistics>) -> Markup {
                 line("out", "first", |point| Some(point.bytes_out)),
                 line("in", "second", |point| Some(point.bytes_in)),
             ], traffic))
-            (graph("Memory", &usage(|point| point.memory), bytes))
+            (graph("Memory", &usage(|point| point.memory), |bytes| ByteSize(bytes).to_string()))
             (graph("CPU", &usage(|point| point.cpu_milli), milli))
         }
         (missing(silent))
@@ -262,7 +264,7 @@ fn row(shown: &ApplicationPage, instance: &InstanceView, uses: Option<&Point>) -
             td { a href={ "/machines/" (instance.node) } { (instance.node) } }
             @if let Some(point) = uses {
                 td .wide { (milli(point.requests * 1000 / 60)) "/s" }
-                td .wide { (bytes(point.memory)) }
+                td .wide { (ByteSize(point.memory)) }
                 td .wide { (milli(point.cpu_milli)) }
             } @else {
                 td .wide { "–" } td .wide { "–" } td .wide { "–" }

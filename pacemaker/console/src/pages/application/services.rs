@@ -18,6 +18,7 @@ use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::FILESYSTEM;
 use common::node::Role;
 use common::rights::UserRole;
+use common::size::ByteSize;
 use futures_util::future::join_all;
 use http::StatusCode;
 use maud::{Markup, html};
@@ -26,7 +27,7 @@ use serde::Deserialize;
 use super::{ApplicationPage, adding, export, standby, watch};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
-use crate::labels::{Tone, bytes, counted, state, time};
+use crate::labels::{Tone, counted, state, time};
 use crate::page::{FormResponse, Page, ask, form, go, page, sentence};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -104,7 +105,7 @@ fn card(
             div .head {
                 h2 { (service.name) }
                 span { (service.plugin) }
-                @if let Some(size) = size { span { (bytes(*size)) } }
+                @if let Some(size) = size { span { (ByteSize(*size)) } }
                 @if !service.is_used { span .state .off { "Not used" } }
                 @if let Some(variable) = variable(service) { span .wide { "in " code { (variable) } } }
                 @if let Some(of) = &service.of { span { "from " (of) } }
@@ -143,7 +144,7 @@ fn card(
                                 " " span .hint { (backup.origin()) ", expires " (time(expires)) }
                             }
                         }
-                        td { (time(backup.at)) } td .wide { (bytes(backup.size)) }
+                        td { (time(backup.at)) } td .wide { (ByteSize(backup.size).to_string()) }
                         td .actions { @if may_change {
                             form method="post" action=(path("restore")) {
                                 (ask(&format!("Replace all data in {} with backup {}? The application loses everything that it has written since.", service.name, backup.number)))

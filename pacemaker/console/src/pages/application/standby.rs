@@ -5,11 +5,12 @@ use common::api::applications::ServiceView;
 use common::api::standby::{ACTIVITY, DatabaseActivity, SET, StandbyRequest};
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::POSTGRES;
+use common::size::ByteSize;
 use maud::{Markup, html};
 
 use super::ApplicationPage;
 use crate::api_calls::{PageResult, Visitor};
-use crate::labels::{Tone, bytes, state, time};
+use crate::labels::{Tone, state, time};
 use crate::page::{FormResponse, ask, go, sentence};
 
 fn is_postgres(service: &ServiceView) -> bool {
@@ -70,7 +71,7 @@ pub(super) fn section(
         @if let Some(activity) = activity {
             p .hint {
                 (activity.connections) " of " (activity.connections_max) " connections"
-                @if let Some(lag) = activity.lag_bytes { "; the standby has " (bytes(lag)) " left to apply" }
+                @if let Some(lag) = activity.lag_bytes { "; the standby has " (ByteSize(lag).to_string()) " left to apply" }
             }
             @for session in &activity.slow {
                 p { (sentence(&session.in_words())) " " code { (session.query) } }

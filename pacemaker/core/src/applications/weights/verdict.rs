@@ -41,7 +41,7 @@ pub fn regression(new: &Point, current: &Point) -> Option<String> {
         ));
     }
     (new.requests >= LATENCY_REQUESTS_MIN && is_worse(p95_ms, LATENCY_MARGIN_MS)).then(|| format!(
-        "the 95th percentile of its {} requests took {} ms, compared with {} ms for the current release",
+        "the 95th percentile of its {} requests took {}ms, compared with {}ms for the current release",
         new.requests, p95_ms(new), p95_ms(current)
     ))
 }

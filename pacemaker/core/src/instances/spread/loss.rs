@@ -5,13 +5,12 @@ use std::collections::BTreeSet;
 use common::api::moves::NodeLoss;
 use common::id::{InstanceId, NodeId};
 use common::node::Role;
+use common::size::ByteSize;
 
 use super::{Model, TypeGroup};
 use crate::nodes::data_in_words;
 use crate::sightings::Sightings;
 use crate::state::State;
-
-const MEGABYTE: u64 = 1_000_000;
 
 impl State {
     /// The consequences of losing a node now. `voters` are the pacemakers that vote, and `answering` those of them that
@@ -77,10 +76,13 @@ impl State {
         }
         loss.only_copies = self.only_copies_in_words(node);
         for other in model.added.keys() {
-            let lacking = model.lacking_memory(*other, 0).div_ceil(MEGABYTE);
+            let lacking = model.lacking_memory(*other, 0);
             if lacking > 0 {
                 let name = self.node_in_words(*other);
-                let text = format!("The replacements on {name} would lack {lacking} MB of memory.");
+                let text = format!(
+                    "The replacements on {name} would lack {} of memory.",
+                    ByteSize(lacking)
+                );
                 loss.short_of_memory.push(text);
             }
         }

@@ -90,20 +90,7 @@ pub enum CronDecision {
     },
 }
 
-impl CronDecision {
-    /// True if a request follows as soon as the decision is committed.
-    #[must_use]
-    pub fn begins_request(&self) -> bool {
-        match self {
-            Self::Fire { .. } | Self::Claim { .. } => true,
-            Self::Skip { .. }
-            | Self::Miss { .. }
-            | Self::Lose { .. }
-            | Self::Rewind { .. }
-            | Self::Wait { .. } => false,
-        }
-    }
-}
+impl CronDecision {}
 
 /// Why a due slot did not run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,0 +1,16 @@
+//! The parts of a pacemaker that most of its work needs.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::replica::Replica;
+use crate::sealing::Sealer;
+
+/// The cluster's state, the key to its secrets, and the administrator's hooks. Clones share them.
+#[derive(Clone, Debug)]
+pub(crate) struct ClusterContext {
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) sealer: Arc<Sealer>,
+    /// The directory of the hooks that provide services.
+    pub(crate) programs: Arc<Path>,
+}
