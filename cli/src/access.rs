@@ -21,6 +21,7 @@ pub(crate) use url::meant_url;
 
 /// The flags that every verb takes.
 #[derive(Clone, Debug, Args)]
+#[command(next_help_heading = "Global options")]
 pub(crate) struct GlobalArguments {
     /// The output format.
     #[arg(long, global = true, value_enum, default_value_t = Format::Human)]

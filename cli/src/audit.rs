@@ -1,4 +1,4 @@
-//! `pm audit`: who changed what.
+//! `pm user audit`: who changed what.
 
 use agent::now;
 use clap::Args;
@@ -10,7 +10,7 @@ use crate::error::CommandError;
 use crate::output::{ago, table};
 use crate::value::{self, Time};
 
-/// Arguments of `pm audit`.
+/// Arguments of `pm user audit`.
 #[derive(Debug, Args)]
 pub(crate) struct AuditArguments {
     /// Only changes that concern this application.

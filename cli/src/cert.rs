@@ -1,4 +1,4 @@
-//! `pm cert`: the certificates of hostnames, and the authority that signs them.
+//! `pm domain cert`: the certificates of hostnames, and the authority that signs them.
 
 mod dns;
 
@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 use agent::now;
 use clap::{Args, Subcommand, ValueHint};
-use common::api::NoQuery;
 use common::api::certificates::{
     ADD, AuthorityRequest, AuthorityView, CertificatesView, LIST, NewAuthority, NewCertificate,
     NewExternalAccount, REMOVE, SET_AUTHORITY,
@@ -14,7 +13,7 @@ use common::api::certificates::{
 use common::id::HostPattern;
 use common::secret::Secret;
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::login::Secrets;
 use crate::output::{in_future, table, until};
@@ -48,13 +47,13 @@ pub(crate) enum CertVerb {
     Root,
 }
 
-/// Arguments of `pm cert authority`.
+/// Arguments of `pm domain cert authority`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-  pm cert authority letsencrypt --email ops@example.com
-  pm cert authority https://ca.internal/acme/acme/directory --roots ca.pem
-  pm cert authority cluster      the cluster signs them; browsers must trust `pm cert root`
-  pm cert authority none
+  pm domain cert authority letsencrypt --email ops@example.com
+  pm domain cert authority https://ca.internal/acme/acme/directory --roots ca.pem
+  pm domain cert authority cluster      the cluster signs them; browsers must trust `pm domain cert root`
+  pm domain cert authority none
 By naming an authority, you agree to its terms of service.")]
 pub(crate) struct AuthorityArguments {
     /// `letsencrypt`, the URL of another ACME directory, `cluster`, or `none`.
@@ -129,7 +128,7 @@ fn root(connection: &Connection, view: &CertificatesView) -> Result<(), CommandE
     let Some(certificate) = authority.and_then(|one| one.certificate.clone()) else {
         let why = "the cluster does not sign certificates itself";
         let error = CommandError::new(code::NOT_FOUND, "print the root certificate", why);
-        return Err(error.next("`pm cert authority cluster` changes that"));
+        return Err(error.next("`pm domain cert authority cluster` changes that"));
     };
     connection.output.result(&certificate, String::clone)
 }
@@ -170,15 +169,15 @@ async fn set_authority(
             "Certificates are no longer issued automatically. Existing ones work until they expire."
         }
         Some(NewAuthority::Cluster {}) => {
-            "The cluster signs certificates for all hostnames. Browsers must trust the root certificate that `pm cert root` prints."
+            "The cluster signs certificates for all hostnames. Browsers must trust the root certificate that `pm domain cert root` prints."
         }
         Some(NewAuthority::Acme { .. }) => {
-            "Hostnames that lead to the routers get certificates now, which are renewed in time. `pm cert list` shows them."
+            "Hostnames that lead to the routers get certificates now, which are renewed in time. `pm domain cert list` shows them."
         }
     };
     let request = AuthorityRequest { authority };
     connection
-        .change(&SET_AUTHORITY, (), &request, &doing)
+        .change(&SET_AUTHORITY, (), &request, doing)
         .await?;
     let nothing = serde_json::json!({});
     connection.output.result(&nothing, |_| words.to_owned())
@@ -191,14 +190,14 @@ fn names<'view>(names: impl Iterator<Item = &'view String>) -> String {
 fn in_words(view: &CertificatesView) -> String {
     let mut text = match &view.authority {
         None => {
-            "Certificates are not issued automatically: choose an authority with `pm cert authority`.\n".to_owned()
+            "Certificates are not issued automatically: choose an authority with `pm domain cert authority`.\n".to_owned()
         }
         Some(AuthorityView {
             directory: Some(directory),
             ..
         }) => format!("Signed by {directory}\n"),
         Some(_) => {
-            "Signed by the cluster itself: browsers must trust the root certificate that `pm cert root` prints.\n"
+            "Signed by the cluster itself: browsers must trust the root certificate that `pm domain cert root` prints.\n"
                 .to_owned()
         }
     };
@@ -206,7 +205,7 @@ fn in_words(view: &CertificatesView) -> String {
         let rows = view.certificates.iter().map(|one| {
             let next = match one.is_renewed {
                 true => "automatic",
-                false => "`pm cert add`",
+                false => "`pm domain cert add`",
             };
             vec![
                 names(one.names.iter()),

@@ -21,6 +21,7 @@ use serde::Serialize;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandError;
 use crate::output::{in_future, word};
+use crate::service::store;
 use crate::value::{self, NodeArgument, Time};
 
 #[derive(Debug, Subcommand)]
@@ -49,6 +50,10 @@ pub(crate) enum ClusterVerb {
     Upgrade(UpgradeArguments),
     /// Back up the running cluster to a file or to the bucket, for `pm up --restore`.
     Backup(backup::BackupArguments),
+    /// Choose where backups are kept: on the pacemakers, or in an S3 bucket.
+    ///
+    /// The bucket's secret key is asked for.
+    Bucket(store::StoreArguments),
     /// Let this machine's pacemaker continue alone, after the majority is lost for good.
     Recover(recover::RecoverArguments),
 }
@@ -112,6 +117,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ClusterVerb) -> Result<(
         }
         ClusterVerb::Hostname(arguments) => hostname::run(connection, arguments).await,
         ClusterVerb::Backup(arguments) => backup::run(connection, arguments).await,
+        ClusterVerb::Bucket(arguments) => store::run(connection, arguments).await,
         ClusterVerb::Status => status::run(connection).await,
         ClusterVerb::Disk => disk::run(connection).await,
         ClusterVerb::Rebalance(arguments) => rebalance::run(connection, arguments).await,

@@ -215,8 +215,11 @@ impl Connection {
         }
         let names: Vec<&str> = others.iter().map(|view| view.name.as_str()).collect();
         Err(
-            CommandError::new(code::NOT_FOUND, doing, "no application there has that name")
-                .next(not_found_hint(name.as_str(), &names, workspace)),
+            CommandError::new(code::NOT_FOUND, doing, NO_SUCH_APPLICATION).next(not_found_hint(
+                name.as_str(),
+                &names,
+                workspace,
+            )),
         )
     }
 
@@ -257,6 +260,9 @@ impl Connection {
             .next("`pm node list` shows the nodes; a number identifies exactly one"))
     }
 }
+
+/// The reason in the error for an unknown application.
+pub(crate) const NO_SUCH_APPLICATION: &str = "no application there has that name";
 
 /// How many names a message lists; more would not help.
 const NAMES_LISTED: usize = 10;

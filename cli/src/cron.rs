@@ -10,7 +10,7 @@ use common::api::crons::{RESUME, SUSPEND};
 use common::api::{ApplicationView, CronRequest};
 use common::id::{ApplicationName, RunId};
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::suggestion::typed_application;
 use crate::value;

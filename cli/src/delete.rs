@@ -1,4 +1,4 @@
-//! `pm delete`: deletes an application with all its versions.
+//! `pm app delete`: deletes an application with all its versions.
 
 use clap::Args;
 use common::api::ApplicationView;
@@ -9,13 +9,13 @@ use common::manifest::service::PARAMETERS;
 use serde_json::json;
 
 use crate::confirm;
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::job::finish;
 use crate::service::has_final_backup;
 use crate::suggestion::{typed_application, without_asking};
 
-/// Arguments of `pm delete`.
+/// Arguments of `pm app delete`.
 #[derive(Debug, Args)]
 pub(crate) struct DeleteArguments {
     /// The application.
@@ -103,7 +103,7 @@ async fn unset_all(
         application: name.clone(),
         changes: changes.collect(),
     };
-    connection.change(&CHANGE, (), &request, &doing).await?;
+    connection.change(&CHANGE, (), &request, doing).await?;
     let left = client.applications(Some(&application.workspace), Some(name.as_str()));
     Ok(left.await.map_err(connection.failed(doing))?.is_empty())
 }
@@ -141,7 +141,7 @@ fn confirm(
             "`{name}` in workspace `{workspace}` was never deployed. Its settings will be deleted."
         ),
         false => format!(
-            "All versions of `{name}` in workspace `{workspace}` are stopped and removed{data}. {end}."
+            "All releases of `{name}` in workspace `{workspace}` are stopped and removed{data}. {end}."
         ),
     };
     let flag = if arguments.no_backup {
@@ -149,6 +149,6 @@ fn confirm(
     } else {
         ""
     };
-    let sure = without_asking(&format!("delete {name}{flag}"), workspace);
+    let sure = without_asking(&format!("app delete {name}{flag}"), workspace);
     confirm::ask(&happens, name.as_str(), doing, &sure)
 }

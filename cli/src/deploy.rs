@@ -75,7 +75,7 @@ pub(crate) struct DeployArguments {
     /// Build without the cache of earlier builds.
     #[arg(long)]
     pub(crate) clean: bool,
-    /// Build the source of the current version again, with the current settings. Name the application or its directory.
+    /// Build the source of the current release again, with the current settings. Name the application or its directory.
     #[arg(long, conflicts_with_all = ["branch", "commit", "dir"])]
     pub(crate) rebuild: bool,
     /// Deploy newer images with the same tags, if there are any. Name the application or its directory.
@@ -89,7 +89,7 @@ pub(crate) struct DeployArguments {
     pub(crate) auto_update: Option<bool>,
     #[command(flatten)]
     pub(crate) approach: ApproachArguments,
-    /// Start the new version next to the current one, without making it current.
+    /// Start the new release next to the current one, without making it current.
     #[arg(long)]
     pub(crate) no_promote: bool,
     /// Print the job, and return immediately instead of waiting.
@@ -114,9 +114,9 @@ pub(crate) struct DeployArguments {
 pub(crate) enum Skip {
     #[default]
     Nothing,
-    /// The current version has the same commit.
+    /// The current release has the same commit.
     SameCommit,
-    /// The current version has the same files and manifest. Most commits do not change a folder of a repository.
+    /// The current release has the same files and manifest. Most commits do not change a folder of a repository.
     SameFiles,
 }
 
@@ -450,7 +450,7 @@ async fn see_through(
     }
     tell_suggestions(connection, &started.notices);
     connection.progress.line(&format!(
-        "deploying version {} of `{application}` (job {})",
+        "deploying release {} of `{application}` (job {})",
         started.version, started.job
     ));
     let mut deployed = DeployOutput {

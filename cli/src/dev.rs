@@ -76,7 +76,7 @@ pub(crate) struct DevArguments {
     /// The zone of the machine, for placement.
     #[arg(long)]
     zone: Option<String>,
-    /// How long the previous version stays warm after a switch, in seconds; fixed by the first start.
+    /// How long the previous release stays warm after a switch, in seconds; fixed by the first start.
     #[arg(long, value_name = "SECONDS", hide = true)]
     watch_window: Option<u64>,
     #[command(flatten)]
@@ -261,9 +261,9 @@ fn answers(deployed: &DeployOutput, status: Option<u16>) -> String {
         ..
     } = deployed;
     match status {
-        None => format!("Version {version} of `{application}` is running, without a hostname."),
+        None => format!("Release {version} of `{application}` is running, without a hostname."),
         Some(status) => format!(
-            "Version {version} of `{application}` answers (status {status}):\n{}",
+            "Release {version} of `{application}` answers (status {status}):\n{}",
             deployed.urls.join("\n")
         ),
     }

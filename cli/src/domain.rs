@@ -7,7 +7,7 @@ use common::api::domains::{
 };
 use common::id::{ApplicationName, HostPattern, InstanceTypeName};
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::output::{in_future, table};
 use crate::suggestion::typed_application;

@@ -10,12 +10,12 @@ use clap::{Args, Subcommand, ValueHint};
 use common::api::settings::{
     CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter, SettingView, overrides_in_words,
 };
-use common::id::{ApplicationName, InstanceTypeName, VersionNumber};
+use common::id::{ApplicationName, InstanceTypeName};
 use common::secret::Secret;
 use common::settings::VariableName;
 use pacemaker_client::dotenv;
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::job::finish;
 use crate::new_application;
@@ -26,7 +26,7 @@ use crate::value;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum EnvVerb {
-    /// List an application's settings, without the values of secrets.
+    /// List an application's variables and their sources, without the values of secrets.
     List {
         /// The application.
         application: ApplicationName,
@@ -82,7 +82,12 @@ pub(crate) struct SettingTarget {
 pub(crate) async fn run(connection: &Connection, verb: &EnvVerb) -> Result<(), CommandError> {
     match verb {
         EnvVerb::List { application } => {
-            let settings = list(connection, application, None).await?;
+            // Programs expect only settings, which they can unset.
+            let filter = SettingFilter {
+                release: None,
+                inherited: (!connection.output.is_json()).then_some(true),
+            };
+            let settings = list(connection, application, &filter).await?;
             connection.output.result(&settings, |all| in_words(all))
         }
         EnvVerb::Export { application } => export(connection, application).await,
@@ -125,30 +130,32 @@ pub(crate) async fn run(connection: &Connection, verb: &EnvVerb) -> Result<(), C
 pub(crate) async fn list(
     connection: &Connection,
     name: &ApplicationName,
-    release: Option<VersionNumber>,
+    filter: &SettingFilter,
 ) -> Result<Vec<SettingView>, CommandError> {
     let application = connection.application(name).await?.id;
-    let filter = SettingFilter { release };
-    let asked = connection.client.get(&LIST, application, &filter).await;
+
+    let asked = connection.client.get(&LIST, application, filter).await;
     asked.map_err(connection.failed(format!("list the settings of `{name}`")))
 }
 
 /// A table of settings, without the values of secrets.
 pub(crate) fn in_words(settings: &[SettingView]) -> String {
-    table(&["NAME", "FOR", "VALUE"], settings.iter().map(row))
+    let rows = settings.iter().map(|one| row(one, settings));
+    table(&["NAME", "FOR", "VALUE", "SOURCE"], rows)
 }
 
-fn row(setting: &SettingView) -> Vec<String> {
+fn row(setting: &SettingView, all: &[SettingView]) -> Vec<String> {
     let kind = setting.instance_type.as_ref();
     vec![
         setting.name.to_string(),
         kind.map_or_else(|| "all types".to_owned(), ToString::to_string),
         setting.value.clone().unwrap_or_else(|| "•••".to_owned()),
+        setting.describe_source(all),
     ]
 }
 
 async fn export(connection: &Connection, name: &ApplicationName) -> Result<(), CommandError> {
-    let settings = list(connection, name, None).await?;
+    let settings = list(connection, name, &SettingFilter::default()).await?;
     connection.output.result(&settings, |settings| {
         let for_all = settings
             .iter()

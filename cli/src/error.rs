@@ -229,7 +229,7 @@ impl CommandError {
             let cause = cause_of(error);
             let next = if cause == cause::UNTRUSTED {
                 format!(
-                    "log in with `pm login {url} --ca FILE`. FILE is the ca.pem of any node or, for a router, the output of `pm cert root`"
+                    "log in with `pm login {url} --ca FILE`. FILE is the ca.pem of any node or, for a router, the output of `pm domain cert root`"
                 )
             } else {
                 "start a cluster on this machine with `pm dev`, or choose yours with --url or `pm login URL`".to_owned()

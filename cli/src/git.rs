@@ -10,7 +10,7 @@
 mod fetch;
 mod hook;
 mod receiver;
-mod remote;
+pub(crate) mod remote;
 
 use std::process::{Command, Stdio};
 

@@ -28,8 +28,7 @@ const VERBS: [(&str, &str); 21] = [
 ];
 
 /// The beginnings of foreign commands without an equivalent, and what to type instead.
-const ADVICE: [(&str, &str); 5] = [
-    ("open", "`pm status APP` prints the application's URLs"),
+const ADVICE: [(&str, &str); 4] = [
     ("stop", "`pm scale APP web=0` stops the instances of a type"),
     (
         "start",

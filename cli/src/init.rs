@@ -63,7 +63,7 @@ pub(crate) fn run(arguments: &InitArguments, output: Output) -> Result<(), Comma
     written.map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => {
             CommandError::new(code::FILE, &doing, "the file already exists")
-                .next("check it with `pm validate`")
+                .next("check it with `pm app validate`")
         }
         _ => CommandError::file(&doing, &error),
     })?;

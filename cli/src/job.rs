@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 
 use clap::Subcommand;
 use common::api::jobs::{ABORT, LIST};
-use common::api::{JobFilter, JobStarted, JobView};
-use common::id::{ApplicationId, ApplicationName, JobId};
+use common::api::{ApplicationView, JobFilter, JobStarted, JobView};
+use common::id::{ApplicationId, ApplicationName, JobId, VersionNumber};
 use common::job::{Job, JobKind};
 use host::printable;
+use serde::Serialize;
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::follow::{follow, step_line};
-use crate::output::{self, ago, table, word};
+use crate::output::{ago, table, word};
 use crate::value;
 
 #[derive(Debug, Subcommand)]
@@ -56,13 +57,17 @@ pub(crate) async fn run(connection: &Connection, verb: &JobVerb) -> Result<(), C
                 .job(*job)
                 .await
                 .map_err(connection.failed(format!("show job {job}")))?;
-            connection.output.result(&view, detail)
+            let names = names(connection).await?;
+            let named = NamedJob::new(&view, &view.job, &names);
+            connection.output.result(&named, detail)
         }
         JobVerb::Follow { job } => {
             let view = follow(connection, *job, &format!("finish job {job}")).await?;
+            let names = names(connection).await?;
+            let named = NamedJob::new(&view, &view.job, &names);
             connection
                 .output
-                .result(&view, |view| ended(&view.job, &view.urls))
+                .result(&named, |_| ended(&view.job, &view.urls))
         }
         JobVerb::Abort { job } => abort(connection, *job).await,
     }
@@ -92,14 +97,14 @@ fn ended(job: &Job, urls: &[String]) -> String {
         id, version_number, ..
     } = job;
     let mut text = match job.kind {
-        JobKind::Deploy => format!("Job {id} is done: version {version_number} is deployed.\n"),
+        JobKind::Deploy => format!("Job {id} is done: release {version_number} is deployed.\n"),
         JobKind::Promote | JobKind::Rollback => {
-            format!("Job {id} is done: release r{version_number} is current.\n")
+            format!("Job {id} is done: release {version_number} is current.\n")
         }
-        JobKind::Start => format!("Job {id} is done: version {version_number} runs.\n"),
-        JobKind::Stop => format!("Job {id} is done: version {version_number} is stopped.\n"),
+        JobKind::Start => format!("Job {id} is done: release {version_number} runs.\n"),
+        JobKind::Stop => format!("Job {id} is done: release {version_number} is stopped.\n"),
         JobKind::Deregister => {
-            format!("Job {id} is done: version {version_number} is removed from its nodes.\n")
+            format!("Job {id} is done: release {version_number} is removed from its nodes.\n")
         }
         JobKind::Run => format!("Job {id} is done: the command ended with exit code 0.\n"),
         JobKind::Backup | JobKind::Restore | JobKind::Move => {
@@ -136,22 +141,19 @@ async fn list(
         .get(&LIST, (), &filter)
         .await
         .map_err(connection.failed(DOING))?;
-    let names: BTreeMap<ApplicationId, (String, String)> = connection
-        .client
-        .applications(None, None)
-        .await
-        .map_err(connection.failed(DOING))?
-        .into_iter()
-        .map(|view| (view.id, (view.name, view.workspace.to_string())))
+    let names = names(connection).await?;
+    let jobs: Vec<_> = jobs
+        .iter()
+        .map(|job| NamedJob::new(job, job, &names))
         .collect();
     connection.output.result(&jobs, |jobs| {
-        let rows = jobs.iter().map(|job| row(job, &names));
+        let rows = jobs.iter().map(row);
         table(
             &[
                 "JOB",
                 "KIND",
                 "APPLICATION",
-                "VERSION",
+                "RELEASE",
                 "STATE",
                 "CREATED",
                 "TOOK",
@@ -163,21 +165,48 @@ async fn list(
     })
 }
 
-fn row(job: &Job, names: &BTreeMap<ApplicationId, (String, String)>) -> Vec<String> {
-    let (name, workspace) = names
-        .get(&job.application)
-        .cloned()
-        .unwrap_or_else(|| (job.application.to_string(), "-".to_owned()));
+/// A job or its view, with the names and the number that commands accept. A deleted application has no names.
+#[derive(Serialize)]
+struct NamedJob<'a, T> {
+    #[serde(flatten)]
+    inner: &'a T,
+    application_name: Option<&'a str>,
+    workspace: Option<&'a str>,
+    release: VersionNumber,
+}
+
+type Names = BTreeMap<ApplicationId, ApplicationView>;
+
+impl<'a, T> NamedJob<'a, T> {
+    fn new(inner: &'a T, job: &Job, names: &'a Names) -> Self {
+        let view = names.get(&job.application);
+        Self {
+            inner,
+            application_name: view.map(|view| view.name.as_str()),
+            workspace: view.map(|view| view.workspace.as_str()),
+            release: job.version_number,
+        }
+    }
+}
+
+async fn names(connection: &Connection) -> Result<Names, CommandError> {
+    let views = connection.client.applications(None, None).await;
+    let views = views.map_err(connection.failed("list the applications"))?;
+    Ok(views.into_iter().map(|view| (view.id, view)).collect())
+}
+
+fn row(named: &NamedJob<'_, Job>) -> Vec<String> {
+    let job = named.inner;
     vec![
         job.id.to_string(),
         word(&job.kind),
-        name,
-        job.version_number.to_string(),
+        named.application_name.unwrap_or("(deleted)").to_owned(),
+        format!("r{}", named.release),
         word(&job.state),
         ago(job.created),
         took(job),
         job.by.clone().unwrap_or_else(|| "-".to_owned()),
-        workspace,
+        named.workspace.unwrap_or("-").to_owned(),
     ]
 }
 
@@ -188,14 +217,14 @@ fn took(job: &Job) -> String {
     )
 }
 
-fn detail(view: &JobView) -> String {
-    let job = &view.job;
+fn detail(named: &NamedJob<'_, JobView>) -> String {
+    let (view, job) = (named.inner, &named.inner.job);
     let mut text = format!(
-        "job      {} ({})\nversion  {} of application {}\nstate    {}\ncreated  {}\ntook     {}\nby       {}\n\n",
+        "job      {} ({})\nrelease  r{} of {}\nstate    {}\ncreated  {}\ntook     {}\nby       {}\n\n",
         job.id,
         word(&job.kind),
         job.version_number,
-        job.application,
+        named.application_name.unwrap_or("a deleted application"),
         word(&job.state),
         job.created,
         took(job),

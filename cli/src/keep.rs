@@ -13,7 +13,7 @@ use host::printable;
 use serde_json::json;
 
 use crate::confirm;
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::follow::follow;
 use crate::suggestion::{typed, typed_application, without_asking};
@@ -103,7 +103,7 @@ fn confirm_several_machines(
         return Ok(());
     };
     let happens = format!(
-        "Only the files on node {} are carried over. Those of instance {} on node {} are deleted; `pm exec` can copy them first.",
+        "Only the files on node {} are carried over. Those of instance {} on node {} are deleted; `pm app exec` can copy them first.",
         first.node, other.id, other.node
     );
     let paths: Vec<String> = paths.iter().map(|path| typed(path)).collect();
@@ -158,7 +158,7 @@ pub(crate) async fn tell_unkept(
     let left = replaced.and_then(|version| Some((version.number, written(&view, version)?)));
     let line = if let Some((number, Written { list, command })) = left {
         format!(
-            "version {number} had written {list}, which the new instances do not have; to get these files back, run `pm version promote {} {number}` now, then `{command}`",
+            "release {number} had written {list}, which the new instances do not have; to get these files back, run `pm release promote {} {number}` now, then `{command}`",
             typed_application(&view)
         )
     } else {

@@ -43,7 +43,7 @@ pub(crate) async fn of(
 
 fn introduction(gone: &GoneInstance, view: &ApplicationView) -> String {
     format!(
-        "instance {} of `{}` (version {}) left node {} {}; its last output (`pm logs {} --instance {}` shows more):",
+        "instance {} of `{}` (release {}) left node {} {}; its last output (`pm logs {} --instance {}` shows more):",
         gone.id,
         gone.instance_type,
         gone.version,

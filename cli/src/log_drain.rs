@@ -1,7 +1,6 @@
-//! `pm log-drain`: receivers outside the cluster that get an application's output.
+//! `pm app log-drain`: receivers outside the cluster that get an application's output.
 
 use clap::Subcommand;
-use common::api::NoQuery;
 use common::api::log_drains::{ADD, LIST, LogDrainView, NewLogDrain, REMOVE};
 use common::id::{ApplicationName, LogDrainId};
 use common::secret::Secret;
@@ -9,7 +8,7 @@ use common::size::ByteSize;
 use host::printable;
 use serde_json::json;
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::login::Secrets;
 use crate::output::{ago, table};
@@ -19,9 +18,9 @@ use crate::suggestion::typed_application;
 pub(crate) enum LogDrainVerb {
     /// Send everything that an application prints from now on to a receiver.
     #[command(after_long_help = "\
-  pm log-drain add shop syslog+tls://logs.example.com:6514
-  pm log-drain add shop                 asks for the URL
-  pm log-drain add shop < url.txt")]
+  pm app log-drain add shop syslog+tls://logs.example.com:6514
+  pm app log-drain add shop                 asks for the URL
+  pm app log-drain add shop < url.txt")]
     Add {
         /// The application.
         application: ApplicationName,
@@ -56,20 +55,22 @@ pub(crate) async fn run(connection: &Connection, verb: &LogDrainVerb) -> Result<
             let url = read_url(receiver.as_deref())?;
             let request = NewLogDrain { url };
             let id = connection
-                .change(&ADD, view.id, &request, &ADD.action)
+                .change(&ADD, view.id, &request, ADD.action)
                 .await?;
             output.result(&json!({ "id": id }), |_| {
-                format!("Added drain {id}. `pm log-drain list {typed}` shows whether lines arrive.")
+                format!(
+                    "Added drain {id}. `pm app log-drain list {typed}` shows whether lines arrive."
+                )
             })
         }
         LogDrainVerb::List { .. } => {
-            let drains = connection.get(&LIST, view.id, &LIST.action).await?;
+            let drains = connection.get(&LIST, view.id, LIST.action).await?;
             output.result(&drains, |drains| human(drains, &typed))
         }
         LogDrainVerb::Remove { drain, .. } => {
             let target = (view.id, LogDrainId(*drain));
             connection
-                .change(&REMOVE, target, &(), &REMOVE.action)
+                .change(&REMOVE, target, &(), REMOVE.action)
                 .await?;
             output.result(&json!({ "removed": drain }), |_| {
                 format!("Removed drain {drain}.")
@@ -93,7 +94,7 @@ fn read_url(argument: Option<&str>) -> Result<Secret, CommandError> {
 
 fn human(drains: &[LogDrainView], typed: &str) -> String {
     if drains.is_empty() {
-        return format!("There are no log drains: `pm log-drain add {typed}` adds one.");
+        return format!("There are no log drains: `pm app log-drain add {typed}` adds one.");
     }
     let rows = drains.iter().map(|drain| {
         vec![
@@ -102,7 +103,7 @@ fn human(drains: &[LogDrainView], typed: &str) -> String {
             drain.by.clone().unwrap_or_default(),
             drain.status.sent_lines.to_string(),
             ByteSize(drain.status.waiting_bytes).to_string(),
-            ByteSize(drain.status.lost_bytes),
+            ByteSize(drain.status.lost_bytes).to_string(),
         ]
     });
     let header = [

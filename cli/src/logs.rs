@@ -24,7 +24,7 @@ use crate::value;
 /// Arguments of `pm logs`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
---since, --until and --grep search all instances and versions, also those that are gone.
+--since, --until and --grep search all instances and releases, also those that are gone.
 A TIME is local: 10m, 2h, 14:05, yesterday, tuesday, \"tuesday 14:05\", 2026-12-22, or RFC 3339.
 
 With --format json, each line is a JSON object:
@@ -38,7 +38,7 @@ pub(crate) struct LogsArguments {
     /// Only instances of this type.
     #[arg(long = "type", value_name = "TYPE")]
     instance_type: Option<InstanceTypeName>,
-    /// Only this instance, of any version, even if it is gone.
+    /// Only this instance, of any release, even if it is gone.
     #[arg(long, value_name = "N", value_parser = value::instance)]
     instance: Option<InstanceId>,
     /// The number of past lines to show: of each instance (100 by default), or of a search (all by default).

@@ -16,6 +16,7 @@ mod connection;
 mod console;
 mod credentials;
 mod cron;
+mod current_project;
 mod delete;
 mod deploy;
 mod dev;
@@ -41,6 +42,7 @@ mod new_application;
 mod node;
 mod notify;
 mod offer;
+mod open;
 mod origin;
 mod output;
 mod progress;
@@ -74,7 +76,6 @@ mod user;
 mod validate;
 mod value;
 mod verbs;
-mod version;
 mod what_if;
 mod why;
 mod workspace;
@@ -86,8 +87,8 @@ use std::process::ExitCode;
 use common::api::ssh_keys::SESSION_VERB;
 
 use crate::error::{CommandError, code};
-use crate::output::{Format, Output};
-use crate::verbs::Arguments;
+use crate::output::Format;
+use crate::verbs::{Arguments, IncompleteLine};
 
 /// Exit code for wrong usage.
 const EXIT_USAGE: u8 = 2;
@@ -104,33 +105,58 @@ fn main() -> ExitCode {
         Some(verb) if verb == "server" => return heart::server::main(),
         Some(verb) if verb == SESSION_VERB => {
             return match ssh_session::words() {
-                Ok(words) => parse_and_run(words, ssh_session::run),
-                Err(error) => report(&error, Output::new(Format::Human)),
+                Ok(words) => match Arguments::read(words.clone()) {
+                    Ok(arguments) => finish(&words, ssh_session::run(arguments)),
+                    Err(error) => tell_misuse(&words, &error),
+                },
+                Err(error) => finish(&[], Err(error)),
             };
         }
         Some(_) | None => {}
     }
-    parse_and_run(std::env::args_os().collect(), verbs::run)
+    parse_and_run(&std::env::args_os().collect::<Vec<_>>())
 }
 
-/// Parses a command line, and runs its verb with `runner`.
-fn parse_and_run(
-    words: Vec<OsString>,
-    runner: fn(Arguments) -> Result<(), CommandError>,
-) -> ExitCode {
-    let is_json = asks_for_json(words.iter().cloned());
-    let arguments = match Arguments::read(words) {
-        Ok(arguments) => arguments,
-        Err(error) if error.use_stderr() && is_json => return tell_misuse(&error),
-        Err(error) => error.exit(),
+/// Runs a command line on the user's own machine, where the directory may supply the application.
+fn parse_and_run(words: &[OsString]) -> ExitCode {
+    let error = match Arguments::read(words.to_vec()) {
+        Ok(arguments) => {
+            return finish(
+                words,
+                verbs::run(arguments).map_err(|error| advise(words, error)),
+            );
+        }
+        Err(error) => error,
     };
-    let output = Output::new(arguments.global.format);
-    runner(arguments).map_or_else(|error| report(&error, output), |()| ExitCode::SUCCESS)
+    let Some(line) = error
+        .use_stderr()
+        .then(|| IncompleteLine::new(words))
+        .flatten()
+    else {
+        return tell_misuse(words, &error);
+    };
+    match line.complete().transpose() {
+        Some(arguments) => finish(words, arguments.and_then(verbs::run)),
+        None => tell_misuse(words, &line.explain(error)),
+    }
 }
 
-fn report(error: &CommandError, output: Output) -> ExitCode {
+/// Improves the error of a line such as `pm keep uploads`, where a word was taken for the application.
+fn advise(words: &[OsString], error: CommandError) -> CommandError {
+    let is_unknown = error.why == connection::NO_SUCH_APPLICATION;
+    match is_unknown.then(|| IncompleteLine::new(words)?.advice()) {
+        Some(Some(advice)) => error.next(advice),
+        _ => error,
+    }
+}
+
+/// Prints the error, if there is one, and returns the exit code.
+fn finish(words: &[OsString], result: Result<(), CommandError>) -> ExitCode {
+    let Err(error) = result else {
+        return ExitCode::SUCCESS;
+    };
     if !error.is_told {
-        let text = if output.is_json() {
+        let text = if asks_for_json(words) {
             error.json()
         } else {
             error.human()
@@ -144,16 +170,20 @@ fn report(error: &CommandError, output: Output) -> ExitCode {
     ExitCode::from(error.exit_code)
 }
 
-/// True if the arguments ask for JSON, although they could not be parsed.
-fn asks_for_json(words: impl Iterator<Item = OsString>) -> bool {
-    let words: Vec<OsString> = words.collect();
-    words
-        .windows(2)
-        .any(|pair| pair[0] == "--format" && pair[1] == "json")
-        || words.iter().any(|word| word == "--format=json")
+/// True if the arguments ask for JSON, even if they cannot be parsed.
+fn asks_for_json(words: &[OsString]) -> bool {
+    if let Ok(arguments) = Arguments::read(words.to_vec()) {
+        return arguments.global.format == Format::Json;
+    }
+    let own = words.split(|word| word == "--").next().unwrap_or_default();
+    own.windows(2)
+        .any(|pair| pair == ["--format", "json"] || pair[1] == "--format=json")
 }
 
-fn tell_misuse(error: &clap::Error) -> ExitCode {
+fn tell_misuse(words: &[OsString], error: &clap::Error) -> ExitCode {
+    if !error.use_stderr() || !asks_for_json(words) {
+        error.exit();
+    }
     let why = error.render().to_string();
     let why = why.strip_prefix("error: ").unwrap_or(&why).trim_end();
     let text = CommandError::new(code::USAGE, "understand the command", why).json();

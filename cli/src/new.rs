@@ -1,4 +1,4 @@
-//! `pm new`: creates a project from a template.
+//! `pm app new`: creates a project from a template.
 
 mod included;
 
@@ -22,7 +22,7 @@ use crate::{text_file, value};
 /// Larger files are not pages or code, and are copied without a look for placeholders.
 const FILLED_MAX_BYTES: u64 = 1 << 20;
 
-/// Arguments of `pm new`.
+/// Arguments of `pm app new`.
 #[derive(Debug, Args)]
 pub(crate) struct NewArguments {
     /// The name of the application, and of the new directory.
@@ -184,7 +184,7 @@ fn finish(project: &Path, name: &ApplicationName) -> io::Result<()> {
     let renamed = text.and_then(|text| common::manifest::renamed(&text, name));
     let renamed = renamed.ok_or_else(|| {
         io::Error::other(format!(
-            "the template's {MANIFEST_FILE} is invalid: check it with `pm validate`"
+            "the template's {MANIFEST_FILE} is invalid: check it with `pm app validate`"
         ))
     })?;
     // It may be a link to a file that is not ours to change.

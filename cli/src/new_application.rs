@@ -33,7 +33,7 @@ pub(crate) async fn mention(connection: &Connection, name: &ApplicationName) {
     let names = all.iter().map(|view| view.name.as_str());
     let meant = nearest(name.as_str(), names).map_or_else(String::new, |meant| {
         let typed = typed_in(name.as_str(), workspace);
-        format!(" Did you mean `{meant}`? Then undo this with `pm delete {typed}`.")
+        format!(" Did you mean `{meant}`? Then undo this with `pm app delete {typed}`.")
     });
     connection.progress.line(&format!(
         "There is no application `{name}` in workspace `{workspace}` yet.{meant}"

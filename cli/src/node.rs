@@ -5,7 +5,7 @@ mod remove;
 
 use clap::Subcommand;
 use common::api::nodes::{LIST, UNDRAIN};
-use common::api::{NoQuery, NodeEntry, NodeView};
+use common::api::{NodeEntry, NodeView};
 use common::assignment::{Files, Isolation};
 use common::fetched_language::FETCHED;
 use common::id::NodeId;
@@ -14,7 +14,7 @@ use common::manifest::runtime::IMAGE;
 use common::node::Node;
 use common::size::ByteSize;
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::output::{in_future, table, word};
 use crate::value::{self, NodeArgument};

@@ -114,7 +114,7 @@ pub(crate) async fn run(connection: &Connection, verb: &NotifyVerb) -> Result<()
         }
         NotifyVerb::Remove { channel } => {
             connection
-                .change(&REMOVE, ChannelId(*channel), &(), &REMOVE.action)
+                .change(&REMOVE, ChannelId(*channel), &(), REMOVE.action)
                 .await?;
             output.result(&json!({ "removed": channel }), |_| {
                 format!("Removed channel {channel}.")
@@ -183,7 +183,7 @@ async fn set_mail_server(
         password: arguments.user.as_ref().map(ask).transpose()?,
     };
     connection
-        .change(&SET_MAIL_SERVER, (), &request, &doing)
+        .change(&SET_MAIL_SERVER, (), &request, doing)
         .await?;
     connection
         .output
@@ -199,7 +199,7 @@ async fn set_heartbeat(connection: &Connection, url: Option<Secret>) -> Result<(
             &SET_HEARTBEAT,
             (),
             &HeartbeatRequest { url },
-            &SET_HEARTBEAT.action,
+            SET_HEARTBEAT.action,
         )
         .await?;
     let text = if is_on {

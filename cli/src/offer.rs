@@ -1,13 +1,12 @@
-//! `pm offer`: manages the services that manifests can ask for.
+//! `pm service offer`: manages the services that manifests can ask for.
 
 use clap::{Args, Subcommand};
-use common::api::NoQuery;
 use common::api::offers::{CHECK, LIST, Offer, OfferView, PUT, REMOVE};
 use common::id::{PluginName, WorkspaceStub};
 use common::manifest::service::{FILESYSTEM, PROGRAM};
 use common::secret::Secret;
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::login::Secrets;
 use crate::output::table;
@@ -33,13 +32,13 @@ pub(crate) enum OfferVerb {
     },
 }
 
-/// Arguments of `pm offer add`.
+/// Arguments of `pm service offer add`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-  pm offer add paasmaker.service.postgres --host db1 --user postgres
-  pm offer add small-mysql --plugin paasmaker.service.mysql --host db2 --user root --only test
-  pm offer add paasmaker.service.s3bucket --host s3.eu-central-1.amazonaws.com --user KEY
-  pm offer add media --plugin paasmaker.service.filesystem --path /mnt/nfs
+  pm service offer add paasmaker.service.postgres --host db1 --user postgres
+  pm service offer add small-mysql --plugin paasmaker.service.mysql --host db2 --user root --only test
+  pm service offer add paasmaker.service.s3bucket --host s3.eu-central-1.amazonaws.com --user KEY
+  pm service offer add media --plugin paasmaker.service.filesystem --path /mnt/nfs
 Manifests name the offer as `plugin`. Adding an offer again changes it.")]
 pub(crate) struct OfferArguments {
     /// The name that manifests write as `plugin`.
@@ -154,7 +153,8 @@ async fn add(connection: &Connection, arguments: &OfferArguments) -> Result<(), 
 
 fn in_words(offers: &[OfferView]) -> String {
     if offers.is_empty() {
-        return "There are no offers; `pm offer add` offers databases to applications.".to_owned();
+        return "There are no offers; `pm service offer add` offers databases to applications."
+            .to_owned();
     }
     let rows = offers.iter().map(|offer| {
         let workspaces: Vec<&str> = offer.workspaces.iter().map(|stub| stub.as_str()).collect();

@@ -73,7 +73,7 @@ impl Project<'_> {
     }
 
     /// All origins, the most reliable first. Each is only looked up when needed.
-    fn origins(&self) -> impl Iterator<Item = Origin> {
+    pub(crate) fn origins(&self) -> impl Iterator<Item = Origin> {
         let all = [Self::remote, Self::first_commit, Self::path];
         all.into_iter()
             .filter_map(|find| find(self))

@@ -1,4 +1,4 @@
-//! `pm promote`: deploys what runs in one workspace to another one.
+//! `pm app publish --code-only`: deploys what runs in one workspace to another one.
 
 use clap::Args;
 use common::api::applications::COPY;
@@ -6,22 +6,22 @@ use common::api::{CopyRequest, JobStarted};
 use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
 
 use crate::access::GlobalArguments;
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::job::finish;
 use crate::turn::in_turn;
 
-/// Arguments of `pm promote`.
+/// Arguments of `pm app publish --code-only`.
 #[derive(Debug, Args)]
 pub(crate) struct PromoteArguments {
     /// The application.
-    application: ApplicationName,
+    pub(crate) application: ApplicationName,
     /// The workspace to deploy to.
     #[arg(long, value_name = "WORKSPACE")]
-    to: WorkspaceStub,
+    pub(crate) to: WorkspaceStub,
     /// Return immediately instead of waiting.
     #[arg(long)]
-    detach: bool,
+    pub(crate) detach: bool,
 }
 
 /// Deploys the same package, with the settings and services of the other workspace.
@@ -61,6 +61,6 @@ pub(crate) async fn start(
     request: &CopyRequest,
     doing: &str,
 ) -> Result<JobStarted, CommandError> {
-    let send = async || target.change(&COPY, id, request, &doing).await;
+    let send = async || target.change(&COPY, id, request, doing).await;
     in_turn(target, name, send).await
 }

@@ -1,4 +1,4 @@
-//! `pm publish`: takes an application to another workspace, with its settings, its data and its domains.
+//! `pm app publish`: takes an application to another workspace, with its settings, its data and its domains.
 //!
 //! The domains move last, so visitors see the original until its copy is complete. The original keeps all its data.
 
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use common::api::applications::{SCALE, ScaleRequest, ServiceView};
 use common::api::domains::{ADD, AddDomain, DomainSource, DomainView, LIST, REMOVE};
-use common::api::{ApplicationView, CopyRequest, NoQuery};
+use common::api::{ApplicationView, CopyRequest};
 use common::id::{ApplicationId, ApplicationName, HostPattern, InstanceTypeName, WorkspaceStub};
 use common::instance::InstanceState;
 use common::manifest::service::PARAMETERS;
@@ -23,7 +23,7 @@ use crate::{confirm, promote, service};
 /// The time between two looks at instances that are stopping.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Arguments of `pm publish`.
+/// Arguments of `pm app publish`.
 #[derive(Debug, Args)]
 pub(crate) struct PublishArguments {
     /// The application.
@@ -34,16 +34,34 @@ pub(crate) struct PublishArguments {
     /// Skip the confirmation prompt.
     #[arg(long)]
     yes: bool,
+    /// Deploy only the built code, with the settings and data that the other workspace has.
+    #[arg(long)]
+    code_only: bool,
+    /// Return immediately instead of waiting.
+    #[arg(long, requires = "code_only")]
+    detach: bool,
 }
 
 pub(crate) async fn run(
-    PublishArguments {
-        application: name,
-        to,
-        yes,
-    }: &PublishArguments,
+    arguments: &PublishArguments,
     global: &GlobalArguments,
 ) -> Result<(), CommandError> {
+    if !arguments.code_only {
+        return publish(arguments, global).await;
+    }
+    let promotion = promote::PromoteArguments {
+        application: arguments.application.clone(),
+        to: arguments.to.clone(),
+        detach: arguments.detach,
+    };
+    promote::run(&promotion, global).await
+}
+
+async fn publish(
+    arguments: &PublishArguments,
+    global: &GlobalArguments,
+) -> Result<(), CommandError> {
+    let (name, to) = (&arguments.application, &arguments.to);
     let here = &Connection::to_workspace(global).await?;
     let there = &Connection::open(&GlobalArguments {
         workspace: to.clone(),
@@ -63,10 +81,10 @@ pub(crate) async fn run(
         .application_if_any(name.as_str())
         .await?
         .filter(|one| one.current.is_some());
-    if !yes && (before.is_some() || !data.is_empty() || !others.is_empty()) {
+    if !arguments.yes && (before.is_some() || !data.is_empty() || !others.is_empty()) {
         let replaces = before.map(|_| {
             format!(
-                "This replaces the version and the data of {to}/{name}, but not its access rules. "
+                "This replaces the release and the data of {to}/{name}, but not its access rules. "
             )
         });
         let stops = (!data.is_empty()).then(|| {
@@ -83,7 +101,7 @@ pub(crate) async fn run(
             happens.trim(),
             to.as_str(),
             &doing,
-            &without_asking(&format!("publish {name} --to {to}"), &source.workspace),
+            &without_asking(&format!("app publish {name} --to {to}"), &source.workspace),
         )?;
     }
     let request = CopyRequest {
@@ -108,7 +126,7 @@ pub(crate) async fn run(
     moved.and(resumed)?;
     here.output.result(&there.application(name).await?, |target| {
         let urls: String = target.urls.iter().flat_map(|url| [url.as_str(), "\n"]).collect();
-        format!("Published `{name}` in workspace `{to}`. The original keeps its own data, until `pm delete {}`.\n{urls}", typed_application(&source))
+        format!("Published `{name}` in workspace `{to}`. The original keeps its own data, until `pm app delete {}`.\n{urls}", typed_application(&source))
     })
 }
 
@@ -122,7 +140,7 @@ fn check_source(
     }
     source.weight.map_or(Ok(()), |weight| {
         let why = format!(
-            "release r{} has a weight, and would write while the data is copied",
+            "release {} has a weight, and would write while the data is copied",
             weight.version
         );
         Err(CommandError::new(code::FAILED, doing, why).next("promote it, or roll it back"))

@@ -1,4 +1,4 @@
-//! `pm registry`: logins and mirrors for the images of a workspace.
+//! `pm workspace registry`: logins and mirrors for the images of a workspace.
 
 use clap::Subcommand;
 use common::api::NoQuery;
@@ -16,8 +16,8 @@ use crate::output::table;
 pub(crate) enum RegistryVerb {
     /// Add a registry to the workspace, or replace its login.
     #[command(after_long_help = "\
-  pm registry add ghcr.io --username deploy-bot          asks for the password or token
-  pm registry add docker.io --mirror mirror.example.com
+  pm workspace registry add ghcr.io --username deploy-bot          asks for the password or token
+  pm workspace registry add docker.io --mirror mirror.example.com
 Every developer of the workspace can use the login, and a Dockerfile can read it: use a token that may only pull.")]
     Add {
         /// The host in the names of images.
@@ -32,7 +32,7 @@ Every developer of the workspace can use the login, and a Dockerfile can read it
     },
     /// List the registries of the workspace.
     List,
-    /// Remove a registry. Versions that were pulled from it keep working.
+    /// Remove a registry. Releases that were pulled from it keep working.
     Remove {
         /// The host in the names of images.
         #[arg(value_parser = host)]
@@ -83,7 +83,7 @@ pub(crate) async fn run(connection: &Connection, verb: &RegistryVerb) -> Result<
         }
         RegistryVerb::Remove { registry } => {
             connection
-                .change(&REMOVE, (workspace, registry.clone()), &(), &REMOVE.action)
+                .change(&REMOVE, (workspace, registry.clone()), &(), REMOVE.action)
                 .await?;
             output.result(&json!({ "removed": registry }), |_| {
                 format!("Removed {registry}.")
@@ -94,7 +94,7 @@ pub(crate) async fn run(connection: &Connection, verb: &RegistryVerb) -> Result<
 
 fn human(all: &[RegistryView]) -> String {
     if all.is_empty() {
-        return "There are no registries: public images need none, and `pm registry add` adds a private one.".to_owned();
+        return "There are no registries: public images need none, and `pm workspace registry add` adds a private one.".to_owned();
     }
     let rows = all.iter().cloned().map(|one| {
         vec![

@@ -1,20 +1,21 @@
-//! `pm release`: shows which code ran with which settings, promotes, and rolls back.
+//! `pm release`: shows which code ran with which settings, and starts, stops and promotes releases.
 
 mod promote;
 
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use common::api::applications::ACT_ON_VERSION;
-use common::api::settings::SettingView;
+use common::api::settings::{SettingFilter, SettingView};
 use common::api::{VersionAction, VersionView};
 use common::id::{ApplicationName, VersionNumber};
 use serde::Serialize;
 
-use crate::connection::{Connection, idempotency_key};
-use crate::env;
+use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::job::finish;
-use crate::output::{ago, table};
+use crate::output::{ago, table, word};
 use crate::rollback::{self, RollbackArguments};
+use crate::status::count_running;
+use crate::{env, value};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ReleaseVerb {
@@ -28,27 +29,33 @@ pub(crate) enum ReleaseVerb {
         /// The application.
         application: ApplicationName,
         /// The release, as in `pm release list` [default: the current one].
-        #[arg(value_parser = release)]
+        #[arg(value_parser = value::release)]
         release: Option<VersionNumber>,
     },
     /// Make a release current, or send a share of the visitors to it.
     Promote(promote::PromoteArguments),
-    /// Roll back to a release: its code and its settings.
-    Rollback {
-        /// The application.
-        application: ApplicationName,
-        /// The release, as in `pm release list` [default: the previous one].
-        #[arg(value_parser = release)]
-        release: Option<VersionNumber>,
-        /// Return immediately instead of waiting.
-        #[arg(long)]
-        detach: bool,
-    },
+    /// Start a release's instances next to those of the current one.
+    Start(ReleaseTarget),
+    /// Stop a release's instances; their files stay on the nodes.
+    Stop(ReleaseTarget),
+    /// Remove a release's instances from their nodes.
+    Deregister(ReleaseTarget),
+    /// The same as `pm rollback`.
+    #[command(hide = true)]
+    Rollback(RollbackArguments),
 }
 
-/// Parses `r3`, or `3`.
-fn release(text: &str) -> Result<VersionNumber, common::id::NumberError> {
-    text.trim().trim_start_matches(['r', 'R']).parse()
+/// One release of an application.
+#[derive(Debug, Args)]
+pub(crate) struct ReleaseTarget {
+    /// The application.
+    application: ApplicationName,
+    /// The release, as in `pm release list`.
+    #[arg(value_parser = value::release)]
+    release: VersionNumber,
+    /// Return immediately instead of waiting.
+    #[arg(long)]
+    detach: bool,
 }
 
 pub(crate) async fn run(connection: &Connection, verb: &ReleaseVerb) -> Result<(), CommandError> {
@@ -56,7 +63,9 @@ pub(crate) async fn run(connection: &Connection, verb: &ReleaseVerb) -> Result<(
         ReleaseVerb::List { application } => {
             let view = connection.application(application).await?;
             connection.output.result(&view.versions, |versions| {
-                let head = ["RELEASE", "CURRENT", "VERSION", "CHANGE", "CREATED", "BY"];
+                let head = [
+                    "RELEASE", "CURRENT", "CODE", "CHANGE", "CREATED", "BY", "STATE", "RUNNING",
+                ];
                 table(&head, versions.iter().map(row))
             })
         }
@@ -65,35 +74,25 @@ pub(crate) async fn run(connection: &Connection, verb: &ReleaseVerb) -> Result<(
             release,
         } => show(connection, application, *release).await,
         ReleaseVerb::Promote(arguments) => promote::run(connection, arguments).await,
-        ReleaseVerb::Rollback {
-            application,
-            release: None,
-            detach,
-        } => {
-            let previous = RollbackArguments {
-                application: application.clone(),
-                detach: *detach,
-            };
-            rollback::run(connection, &previous).await
-        }
-        ReleaseVerb::Rollback {
-            application: name,
-            release: Some(release),
-            detach,
-        } => {
-            let application = connection.application(name).await?;
-            let doing = format!("roll `{name}` back to release r{release}");
-            let started = connection
-                .change(
-                    &ACT_ON_VERSION,
-                    (application.id, *release, VersionAction::Promote),
-                    &(),
-                    &doing,
-                )
-                .await?;
-            finish(connection, &started, &doing, *detach).await
-        }
+        ReleaseVerb::Start(target) => act(connection, target, VersionAction::Start).await,
+        ReleaseVerb::Stop(target) => act(connection, target, VersionAction::Stop).await,
+        ReleaseVerb::Deregister(target) => act(connection, target, VersionAction::Deregister).await,
+        ReleaseVerb::Rollback(arguments) => rollback::run(connection, arguments).await,
     }
+}
+
+async fn act(
+    connection: &Connection,
+    target: &ReleaseTarget,
+    step: VersionAction,
+) -> Result<(), CommandError> {
+    let (name, release) = (&target.application, target.release);
+    let path = (connection.application(name).await?.id, release, step);
+    let doing = format!("{} release {release} of `{name}`", word(&step));
+    let started = connection
+        .change(&ACT_ON_VERSION, path, &(), &doing)
+        .await?;
+    finish(connection, &started, &doing, target.detach).await
 }
 
 /// A release with its settings.
@@ -117,15 +116,19 @@ async fn show(
         let why = "there is no such release; `pm release list` lists the ones that are kept";
         return Err(CommandError::new(code::FAILED, doing, why));
     };
-    let settings = env::list(connection, name, Some(version.number)).await?;
+    let filter = SettingFilter {
+        release: wanted,
+        inherited: None,
+    };
+    let settings = env::list(connection, name, &filter).await?;
     let release = Release { version, settings };
     connection.output.result(&release, |release| {
         let version = release.version;
         let current = if version.is_current { " (current)" } else { "" };
         format!(
-            "release  r{}{current}\nversion  {}\nchange   {}\ncreated  {}\nby       {}\n\n{}",
+            "release  r{}{current}\ncode     {}\nchange   {}\ncreated  {}\nby       {}\n\n{}",
             version.number,
-            version.repeats.unwrap_or(version.number),
+            describe_code(version),
             change_in_words(version),
             version.created,
             version.by.as_deref().unwrap_or("-"),
@@ -151,13 +154,26 @@ fn change_in_words(version: &VersionView) -> String {
     format!("{change}{outcome}")
 }
 
+/// The commit, or the release that deployed the code if this one only reuses it.
+fn describe_code(version: &VersionView) -> String {
+    match (&version.revision, version.repeats) {
+        (Some(revision), _) => revision.to_string(),
+        (None, Some(original)) => format!("of r{original}"),
+        (None, None) => "new".to_owned(),
+    }
+}
+
 fn row(version: &VersionView) -> Vec<String> {
+    let types = version.instance_types.iter();
+    let running = types.map(|one| format!("{}={}/{}", one.name, count_running(one), one.quantity));
     vec![
         format!("r{}", version.number),
         if version.is_current { "yes" } else { "" }.to_owned(),
-        version.repeats.unwrap_or(version.number).to_string(),
+        describe_code(version),
         change_in_words(version),
         ago(version.created),
         version.by.clone().unwrap_or_else(|| "-".to_owned()),
+        word(&version.state),
+        running.collect::<Vec<_>>().join(" "),
     ]
 }

@@ -6,13 +6,12 @@ mod keys;
 use std::time::Duration;
 
 use clap::Subcommand;
-use common::api::NoQuery;
 use common::api::repositories::{DISCONNECT, FETCH, FetchView, MAIN_BRANCH, RepositoryView, VIEW};
 use common::id::{ApplicationId, ApplicationName, JobId};
 use common::time::Timestamp;
 use tokio::time::MissedTickBehavior;
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::follow::follow;
 use crate::output::{ago, table};
@@ -20,6 +19,8 @@ use crate::suggestion::typed_in;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RepositoryVerb {
+    /// Add a git remote to this repository; pushing to it deploys.
+    Remote(crate::git::remote::RemoteArguments),
     /// Deploy an application from a repository whenever something is pushed there.
     Connect(connect::ConnectArguments),
     /// Show an application's repository, and the outcome of its latest commits.
@@ -50,6 +51,7 @@ pub(crate) async fn run(
     verb: &RepositoryVerb,
 ) -> Result<(), CommandError> {
     match verb {
+        RepositoryVerb::Remote(_) => unreachable!("it is dispatched without a connection"),
         RepositoryVerb::Connect(arguments) => connect::run(connection, arguments).await,
         RepositoryVerb::Show { application } => {
             let id = connection.application(application).await?.id;
@@ -113,7 +115,7 @@ fn in_words(view: &RepositoryView) -> String {
             fetched,
             failure,
         } = one;
-        let version = fetched.version.map(|version| format!("version {version}"));
+        let version = fetched.version.map(|version| format!("release {version}"));
         let failure = failure.as_deref().map(first_reason);
         vec![
             source.clone(),
@@ -173,7 +175,7 @@ async fn fetch(
         let commit = fetched.revision.as_ref().map(ToString::to_string);
         let url = fetched.url.as_ref().map(|url| format!("{url}\n"));
         format!(
-            "Deployed version {} of `{name}`: commit {}.\n{}",
+            "Deployed release {} of `{name}`: commit {}.\n{}",
             version.unwrap_or_default(),
             commit.unwrap_or_default(),
             url.unwrap_or_default()

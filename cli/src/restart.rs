@@ -4,7 +4,7 @@ use clap::Args;
 use common::api::applications::RESTART;
 use common::id::ApplicationName;
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::job::finish;
 use crate::keep::tell_unkept;

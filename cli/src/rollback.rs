@@ -1,23 +1,31 @@
-//! `pm rollback`: makes the previous version current again.
+//! `pm rollback`: makes an earlier release current again.
 
 use clap::Args;
-use common::api::applications::ROLLBACK;
-use common::id::ApplicationName;
+use common::api::VersionAction;
+use common::api::applications::{ACT_ON_VERSION, ROLLBACK};
+use common::id::{ApplicationName, VersionNumber};
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::job::finish;
 use crate::scale::tell_changes;
 use crate::turn::in_turn;
+use crate::value;
 
 /// Arguments of `pm rollback`.
 #[derive(Debug, Args)]
 pub(crate) struct RollbackArguments {
     /// The application.
-    pub(crate) application: ApplicationName,
+    application: ApplicationName,
+    /// The release, as in `pm release list` [default: the one that was current before].
+    #[arg(value_parser = value::release)]
+    release: Option<VersionNumber>,
+    /// The release, if the application is left out.
+    #[arg(long, value_name = "RELEASE", value_parser = value::release, conflicts_with = "release")]
+    to: Option<VersionNumber>,
     /// Return immediately instead of waiting.
     #[arg(long)]
-    pub(crate) detach: bool,
+    detach: bool,
 }
 
 /// Rolls back, and waits for it unless `--detach` is given.
@@ -28,10 +36,16 @@ pub(crate) async fn run(
     let (name, detach) = (&arguments.application, arguments.detach);
     let application = connection.application(name).await?;
     let doing = format!("roll `{}` back", application.name);
-    let send = async || {
-        connection
-            .change(&ROLLBACK, application.id, &(), &doing)
-            .await
+    let send = async || match arguments.release.or(arguments.to) {
+        Some(release) => {
+            let path = (application.id, release, VersionAction::Promote);
+            connection.change(&ACT_ON_VERSION, path, &(), &doing).await
+        }
+        None => {
+            connection
+                .change(&ROLLBACK, application.id, &(), &doing)
+                .await
+        }
     };
     let started = in_turn(connection, name, send).await?;
     finish(connection, &started, &doing, detach).await?;

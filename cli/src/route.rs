@@ -55,7 +55,7 @@ fn row(host: &str, route: &Route) -> Vec<String> {
         .iter()
         .map(|backend| {
             format!(
-                "{} (version {}, {})",
+                "{} (release {}, {})",
                 backend.instance, backend.version, backend.address
             )
         })

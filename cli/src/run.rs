@@ -1,4 +1,4 @@
-//! `pm run` and `pm exec`: run a command in an application, with the user's terminal.
+//! `pm run` and `pm app exec`: run a command in an application, with the user's terminal.
 
 use std::io::{self, IsTerminal as _, Read as _, Write as _};
 use std::os::fd::AsFd as _;
@@ -15,16 +15,13 @@ use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::job::finish;
 
 /// Arguments of `pm run`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-  pm run shop -- python manage.py createsuperuser
-  pm run shop -- sh -c 'pg_dump \"$DATABASE_URL\"' > shop.sql
-  pm run shop --detach -- python manage.py reindex
 The command uses the terminal, or the input and output, of `pm`, and `pm` ends with its exit code. The command ends
 when `pm` does, unless you use --detach: then it continues as a job, whose log has the output. On a terminal and in
 logs, secrets are replaced by •••.")]
@@ -42,11 +39,11 @@ pub(crate) struct RunArguments {
     command: Vec<String>,
 }
 
-/// Arguments of `pm exec`.
+/// Arguments of `pm app exec`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-  pm exec 12 -- ps aux
-  pm exec 12 -- sh
+  pm app exec 12 -- ps aux
+  pm app exec 12 -- sh
 `pm status APP` shows the numbers. The command shares the instance's limits, and ends with it at the latest.")]
 pub(crate) struct ExecArguments {
     /// The instance's number.
@@ -74,6 +71,11 @@ pub(crate) async fn run(
         ..
     } = arguments;
     let doing = format!("run `{}` in `{name}`", command[0]);
+    if matches!(&command[..], [line] if line.contains(' ')) {
+        connection.progress.line(
+            "notice: no shell reads this command; for pipes and variables, write `-- sh -c '…'`",
+        );
+    }
     if arguments.detach {
         let wanted = StartRun {
             command: command.clone(),

@@ -1,7 +1,6 @@
-//! `pm runtime`: shows which runtimes applications can use.
+//! `pm cluster runtime`: shows which runtimes applications can use.
 
 use clap::Subcommand;
-use common::api::NoQuery;
 use common::api::runtimes::{LIST, RuntimeView};
 
 use crate::connection::Connection;
@@ -19,7 +18,7 @@ pub(crate) async fn run(connection: &Connection, verb: &RuntimeVerb) -> Result<(
     match verb {
         RuntimeVerb::List => {}
     }
-    let runtimes = connection.get(&LIST, (), &LIST.action).await?;
+    let runtimes = connection.get(&LIST, (), LIST.action).await?;
     connection.output.result(&runtimes, |runtimes| {
         if runtimes.is_empty() {
             return "No node can take instances: `pm node list` shows why.".to_owned();

@@ -9,7 +9,7 @@ use common::api::{ApplicationView, InstanceTypeView, ScaleRequest};
 use common::id::{ApplicationName, InstanceTypeName};
 use common::instance::InstanceState;
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::output::table;
 use crate::status::count_running;
@@ -117,7 +117,7 @@ pub(crate) async fn tell_changes(connection: &Connection, application: &Applicat
             && before.quantity != now.quantity
         {
             connection.progress.line(&format!(
-                "instances of `{}`: {} now, but {} in version {}. To let `pm scale` decide for all versions, remove `quantity` from the manifest",
+                "instances of `{}`: {} now, but {} in release {}. To let `pm scale` decide for all releases, remove `quantity` from the manifest",
                 now.name,
                 now.quantity,
                 before.quantity,

@@ -17,7 +17,7 @@ mod recover;
 mod restore;
 mod sets;
 mod standby;
-mod store;
+pub(crate) mod store;
 mod transfer;
 mod tunnel;
 mod upgrade;
@@ -102,6 +102,7 @@ pub(crate) enum ServiceVerb {
     /// Choose where backups are kept: on the pacemakers, or in an S3 bucket.
     ///
     /// The bucket's secret key is asked for.
+    #[command(hide = true)]
     Store(store::StoreArguments),
     /// Connect standard input and output to a database; started for a port that SSH forwards.
     #[command(hide = true)]

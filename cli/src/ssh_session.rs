@@ -9,7 +9,6 @@ use std::io::{self, IsTerminal as _};
 use std::os::fd::AsFd as _;
 use std::path::Path;
 
-use common::api::NoQuery;
 use common::api::sessions::WHO;
 use common::api::ssh_keys::SESSION_COMMAND;
 use common::id::ApplicationName;
@@ -105,6 +104,7 @@ pub(crate) fn run(mut arguments: Arguments) -> Result<(), CommandError> {
         | Verb::Env(crate::env::EnvVerb::Pull(_))
         | Verb::Validate(_)
         | Verb::Git(_)
+        | Verb::Repository(crate::repository::RepositoryVerb::Remote(_))
         | Verb::ManPages(_)
         | Verb::Machine
         | Verb::Service(ServiceVerb::Client(_) | ServiceVerb::ForcePrimary(_))

@@ -136,7 +136,7 @@ fn retreats(view: &ApplicationView) -> String {
         let reason = printable(version.retreat.as_ref()?);
         let number = version.number;
         Some(format!(
-            "version {number} kept crashing, so the previous version became current again: {reason}\n"
+            "release {number} kept crashing, so the previous release became current again: {reason}\n"
         ))
     });
     lines.collect()
@@ -287,7 +287,7 @@ fn detail(view: &ApplicationView, last_words: &[String]) -> String {
         text.push_str("No instances.\n");
     } else {
         let header = [
-            "VERSION", "TYPE", "INSTANCE", "STATE", "NODE", "PORT", "PID", "MEMORY", "CPU", "DISK",
+            "RELEASE", "TYPE", "INSTANCE", "STATE", "NODE", "PORT", "PID", "MEMORY", "CPU", "DISK",
             "RESTARTS", "SINCE",
         ];
         text.push_str(&table(&header, rows));

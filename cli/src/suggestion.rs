@@ -59,7 +59,7 @@ mod tests {
             let command = without_asking("delete shop", &workspace);
             assert_eq!(
                 command,
-                format!("pm delete shop --yes --workspace {workspace}")
+                format!("pm app delete shop --yes --workspace {workspace}")
             );
         }
     }

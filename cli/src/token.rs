@@ -1,10 +1,9 @@
-//! `pm token`: manages tokens for programs.
+//! `pm user token`: manages tokens for programs.
 
 use std::path::{Path, PathBuf};
 
 use agent::random_text;
 use clap::{Args, Subcommand, ValueHint};
-use common::api::NoQuery;
 use common::api::tokens::{CREATE, CreateToken, LIST, REVOKE, TokenView};
 use common::digest::Digest;
 use common::id::{ApplicationName, WorkspaceStub};
@@ -12,7 +11,7 @@ use common::rights::UserRole;
 use common::time::Timestamp;
 use serde::Serialize;
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::output::{ago, table};
 use crate::value::{self, Time};
@@ -25,7 +24,7 @@ pub(crate) enum TokenVerb {
     Create(CreateArguments),
     /// Revoke a token everywhere, with immediate effect.
     Revoke {
-        /// The token's name, as in `pm token list`.
+        /// The token's name, as in `pm user token list`.
         name: String,
     },
 }
@@ -40,7 +39,7 @@ impl TokenVerb {
     }
 }
 
-/// Arguments of `pm token create`.
+/// Arguments of `pm user token create`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 `pm user invite --help` explains the roles. The token is printed only once, because the cluster keeps only its hash.
@@ -84,7 +83,7 @@ pub(crate) async fn run(connection: &Connection, verb: &TokenVerb) -> Result<(),
 }
 
 async fn list(connection: &Connection) -> Result<Vec<TokenView>, CommandError> {
-    connection.get(&LIST, (), &LIST.action).await
+    connection.get(&LIST, (), LIST.action).await
 }
 
 /// A new token, as it is printed.
@@ -125,9 +124,8 @@ async fn revoke(connection: &Connection, name: &str) -> Result<(), CommandError>
     let tokens = list(connection).await?;
     let Some(token) = tokens.iter().find(|token| token.name == name) else {
         let why = "there is no token with this name";
-        return Err(
-            CommandError::new(code::NOT_FOUND, doing, why).next("`pm token list` lists the tokens")
-        );
+        return Err(CommandError::new(code::NOT_FOUND, doing, why)
+            .next("`pm user token list` lists the tokens"));
     };
     connection.change(&REVOKE, token.id, &(), &doing).await?;
     connection

@@ -1,7 +1,6 @@
 //! Serializes changes of an application: each waits until the previous one is done.
 
 use common::id::{ApplicationName, Generation};
-use pacemaker_client::Error;
 
 use crate::connection::Connection;
 use crate::error::CommandError;

@@ -1,4 +1,4 @@
-//! `pm usage`: shows what applications and workspaces have used in a month.
+//! `pm workspace usage`: shows what applications and workspaces have used in a month.
 
 use clap::Args;
 use common::api::usage::{Consumption, MonthlyUsage, USAGE, UsageQuery};
@@ -22,7 +22,7 @@ const CSV_HEAD: &str =
 const HOUR_MS: u64 = 3_600_000;
 const GIB_HOUR_KIB_MINUTES: u64 = 60 << 20;
 
-/// Arguments of `pm usage`.
+/// Arguments of `pm workspace usage`.
 #[derive(Debug, Args)]
 pub(crate) struct UsageArguments {
     /// The month in UTC, such as 2026-11 [default: the current one].

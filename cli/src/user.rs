@@ -6,7 +6,6 @@ mod provider;
 mod role;
 
 use clap::Subcommand;
-use common::api::NoQuery;
 use common::api::people::{GROUPS, GroupView, LIST, LoginKind, PersonView, RoleView};
 use common::api::sessions::{WHO, WhoView};
 use common::person::PersonName;
@@ -37,7 +36,7 @@ pub(crate) enum UserVerb {
     Groups,
     /// Remove a person, and log them out everywhere.
     ///
-    /// What they did stays in `pm audit`.
+    /// What they did stays in `pm user audit`.
     Remove {
         /// The person's name.
         name: PersonName,
@@ -80,7 +79,7 @@ pub(crate) async fn run(connection: &Connection, verb: &UserVerb) -> Result<(), 
 }
 
 async fn people(connection: &Connection) -> Result<Vec<PersonView>, CommandError> {
-    connection.get(&LIST, (), &LIST.action).await
+    connection.get(&LIST, (), LIST.action).await
 }
 
 async fn person(
@@ -96,7 +95,7 @@ async fn person(
 }
 
 async fn who(connection: &Connection) -> Result<(), CommandError> {
-    let who = connection.get(&WHO, (), &WHO.action).await?;
+    let who = connection.get(&WHO, (), WHO.action).await?;
     connection.output.result(&who, |who: &WhoView| {
         let kind = if who.is_person { "" } else { "token " };
         let end = who
@@ -174,7 +173,7 @@ fn row(person: &PersonView) -> Vec<String> {
 }
 
 async fn groups(connection: &Connection) -> Result<(), CommandError> {
-    let groups = connection.get(&GROUPS, (), &GROUPS.action).await?;
+    let groups = connection.get(&GROUPS, (), GROUPS.action).await?;
     connection.output.result(&groups, |groups| {
         let row = |group: &GroupView| vec![group.name.clone(), all_in_words(&group.roles)];
         table(&["GROUP", "ROLES"], groups.iter().map(row))

@@ -1,4 +1,4 @@
-//! `pm validate`: checks a manifest without a cluster, and shows when its crons will run.
+//! `pm app validate`: checks a manifest without a cluster, and shows when its crons will run.
 //!
 //! It also says what `pm deploy` would refuse, as far as this release of `pm` knows. That does not make the manifest
 //! invalid: nodes of a later release may support more.
@@ -16,7 +16,7 @@ use crate::manifest::{self, Manifest};
 use crate::output::Output;
 use crate::value;
 
-/// Arguments of `pm validate`.
+/// Arguments of `pm app validate`.
 #[derive(Debug, Args)]
 pub(crate) struct ValidateArguments {
     /// The manifest, or the directory that has a manifest.yml.

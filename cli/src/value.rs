@@ -46,9 +46,9 @@ pub(crate) fn boolean(text: &str) -> Result<bool, String> {
     }
 }
 
-/// A version as `3`, or `v3`.
-pub(crate) fn version(text: &str) -> Result<VersionNumber, NumberError> {
-    numbered(text, &["v", "V", "version:"])
+/// A release as `r3`, or `3`.
+pub(crate) fn release(text: &str) -> Result<VersionNumber, NumberError> {
+    numbered(text, &["r", "R", "v", "V", "version:"])
 }
 
 /// A job as `7`, or `job:7`.
@@ -197,8 +197,8 @@ mod tests {
 
     #[test]
     fn numbers_are_taken_as_messages_write_them() {
-        assert_eq!(version("v3"), Ok(VersionNumber(3)));
-        assert_eq!(version("3"), Ok(VersionNumber(3)));
+        assert_eq!(release("v3"), Ok(VersionNumber(3)));
+        assert_eq!(release("3"), Ok(VersionNumber(3)));
         assert_eq!(job("job:7"), Ok(JobId(7)));
         assert_eq!(instance("instance:12"), Ok(InstanceId(12)));
         assert_eq!(run("run:5"), Ok(RunId(5)));

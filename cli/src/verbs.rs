@@ -3,6 +3,10 @@
 //! The arguments of a verb are in its own file. Secrets are never arguments, because every user of the machine can read
 //! those.
 
+mod help;
+mod inference;
+#[cfg(test)]
+mod tests;
 mod variable;
 
 use std::ffi::OsString;
@@ -17,13 +21,18 @@ use crate::output::Output;
 use crate::{
     access, agent, audit, cert, cluster, completions, console, cron, delete, deploy, dev, domain,
     env, git, init, job, keep, log_drain, login, logs, machine, man_pages, new, node, notify,
-    offer, promote, publish, registry, release, repository, restart, rollback, route, rules, run,
-    runtime, scale, service, status, token, top, up, usage, user, validate, version, what_if, why,
+    offer, open, promote, publish, registry, release, repository, restart, rollback, route, rules,
+    run, runtime, scale, service, status, token, top, up, usage, user, validate, what_if, why,
     workspace,
 };
 
+pub(crate) use inference::IncompleteLine;
+
 /// Output and exit codes, explained once in `pm --help`.
 const AFTER_HELP: &str = "\
+In a project's directory, you can leave out the name of its application. `pm COMMAND --help` explains a command,
+and `pm completions SHELL` prints a completion script.
+
 Results go to stdout, progress to stderr. With --format json, stdout has one JSON value (`pm dev` and `pm logs`
 print several, see their help), no progress is shown, and an error is one JSON object on stderr.
 Exit codes: 0 done, 1 failed, 2 wrong usage, 3 `pm cluster status` found problems, 130 interrupted while
@@ -40,6 +49,11 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
+    /// The verbs as the help shows them.
+    fn definition() -> clap::Command {
+        help::arrange(Self::command())
+    }
+
     /// Parses the command line and the environment variables.
     pub(crate) fn read(words: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
         let words: Vec<OsString> = words.into_iter().collect();
@@ -70,11 +84,16 @@ impl Arguments {
     }
 
     fn parse_exactly(words: &[OsString]) -> Result<Self, clap::Error> {
-        let mut command = variable::without_empty(Self::command());
+        let mut command = variable::without_empty(Self::definition());
         command
             .try_get_matches_from_mut(words)
             .and_then(|matches| {
-                let mut arguments = Self::from_arg_matches(&matches)?;
+                // A group has the global options too, so it can be parsed in place of the whole line.
+                let group = matches.subcommand().filter(|(group, inner)| {
+                    help::is_grouped(group, inner.subcommand_name().unwrap_or_default())
+                });
+                let mut arguments =
+                    Self::from_arg_matches(group.map_or(&matches, |(_, inner)| inner))?;
                 let is_about_machines = matches!(
                     arguments.verb,
                     Verb::Cluster(_) | Verb::Node(_) | Verb::Logout
@@ -107,7 +126,7 @@ pub(crate) enum Verb {
     Init(init::InitArguments),
     /// Check a manifest without contacting a cluster.
     Validate(validate::ValidateArguments),
-    /// Deploy a directory, archive, repository or image as a new version of its application.
+    /// Deploy a directory, archive, repository or image as a new release.
     Deploy(deploy::DeployArguments),
     /// Show one application, or all applications of the workspace.
     Status(status::StatusArguments),
@@ -119,33 +138,32 @@ pub(crate) enum Verb {
     Run(run::RunArguments),
     /// Run a command inside a running instance.
     Exec(run::ExecArguments),
-    /// Manage an application's environment variables.
+    /// Manage an application's environment variables and secrets.
     #[command(subcommand)]
     Env(env::EnvVerb),
-    /// List an application's releases, and promote or roll back to one.
-    #[command(subcommand)]
+    /// List an application's releases, and start, stop or promote them.
+    #[command(subcommand, alias = "version")]
     Release(release::ReleaseVerb),
-    /// List an application's versions, and start, stop or promote them.
-    #[command(subcommand)]
-    Version(version::VersionVerb),
-    /// Roll back to the previous version.
+    /// Open an application in the browser.
+    Open(open::OpenArguments),
+    /// Go back to an earlier release: its code and its settings.
     Rollback(rollback::RollbackArguments),
-    /// Replace the processes of the current version, without losing a request.
+    /// Replace the processes of the current release, without losing a request.
     Restart(restart::RestartArguments),
-    /// Make directories and files of an application persist across versions.
+    /// Make uploads and other files persist across releases.
     ///
     /// Files that the running instance has written there are carried over.
     Keep(keep::KeepArguments),
     /// Set up deployment with `git push`.
-    #[command(subcommand)]
+    #[command(subcommand, hide = true)]
     Git(git::GitVerb),
-    /// Manage the databases and directories of applications.
+    /// Databases and directories: create, back up, restore, open a shell.
     #[command(subcommand)]
     Service(service::ServiceVerb),
     /// Manage the services that manifests can ask for.
     #[command(subcommand)]
     Offer(offer::OfferVerb),
-    /// Manage an application's domains.
+    /// Manage an application's domains, and certificates for https.
     #[command(subcommand)]
     Domain(domain::DomainVerb),
     /// Put a password, a login or a list of addresses in front of an application.
@@ -160,34 +178,35 @@ pub(crate) enum Verb {
     /// Manage the certificates for https.
     #[command(subcommand)]
     Cert(cert::CertVerb),
-    /// Deploy an application from a repository on every push.
+    /// Deploy with `git push`, or from a repository on every push.
     #[command(subcommand)]
     Repository(repository::RepositoryVerb),
     /// Manage the logins for private images.
     #[command(subcommand)]
     Registry(registry::RegistryVerb),
     /// Deploy what runs in this workspace to another one, without building it again.
+    #[command(hide = true)]
     Promote(promote::PromoteArguments),
     /// Take an application to another workspace, with its settings, data and domains.
     Publish(publish::PublishArguments),
-    /// Delete an application with all its versions.
+    /// Delete an application with all its releases.
     ///
     /// Requests in progress are answered first.
     Delete(delete::DeleteArguments),
-    /// Change the number of instances of the current version.
+    /// Change the number of instances of the current release.
     Scale(scale::ScaleArguments),
     /// Show an application's logs.
     Logs(logs::LogsArguments),
     /// Send an application's logs to a syslog server or an HTTP endpoint.
     #[command(subcommand)]
     LogDrain(log_drain::LogDrainVerb),
-    /// List, show, follow and abort jobs.
+    /// List, follow and abort deployments and other jobs.
     #[command(subcommand)]
     Job(job::JobVerb),
-    /// List, add, run and suspend an application's crons.
+    /// Run commands and requests on a schedule.
     #[command(subcommand)]
     Cron(cron::CronVerb),
-    /// Show which instances serve each hostname.
+    /// Passwords for sites, maintenance and error pages; the routing table.
     #[command(subcommand)]
     Route(route::RouteVerb),
     /// Show which runtimes applications can use.
@@ -200,7 +219,7 @@ pub(crate) enum Verb {
     /// Get a message when something goes wrong: by email, or in a chat.
     #[command(subcommand)]
     Notify(notify::NotifyVerb),
-    /// Manage users and their roles.
+    /// Manage users, roles and tokens, and read the audit log.
     #[command(subcommand)]
     User(user::UserVerb),
     /// Manage tokens for programs.
@@ -208,10 +227,10 @@ pub(crate) enum Verb {
     Token(token::TokenVerb),
     /// Show who changed what, newest first.
     Audit(audit::AuditArguments),
-    /// Manage workspaces, with their variables and limits.
+    /// Manage workspaces, with their variables, limits, usage and registry logins.
     #[command(subcommand)]
     Workspace(workspace::WorkspaceVerb),
-    /// Create a cluster, add machines to it, and show its state.
+    /// Show, extend, upgrade and back up the cluster; its backup bucket and runtimes.
     #[command(subcommand)]
     Cluster(cluster::ClusterVerb),
     /// Show the consequences of an event, such as losing a machine, without changing anything.
@@ -221,6 +240,7 @@ pub(crate) enum Verb {
     #[command(subcommand)]
     Node(node::NodeVerb),
     /// Print a completion script for a shell.
+    #[command(hide = true)]
     Completions(completions::CompletionsArguments),
     /// Write a manual page for each verb, for packages.
     #[command(hide = true)]
@@ -252,7 +272,7 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> Result<(), CommandEr
         Verb::Exec(verb) => connected(global, &verb, run::exec),
         Verb::Env(verb) => connected(global, &verb, env::run),
         Verb::Release(verb) => connected(global, &verb, release::run),
-        Verb::Version(verb) => connected(global, &verb, version::run),
+        Verb::Open(verb) => connected(global, &verb, open::run),
         Verb::Rollback(verb) => connected(global, &verb, rollback::run),
         Verb::Restart(verb) => connected(global, &verb, restart::run),
         Verb::Keep(verb) => connected(global, &verb, keep::run),
@@ -268,6 +288,9 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> Result<(), CommandEr
         Verb::Maintenance(verb) => connected(global, &verb, rules::maintenance::run),
         Verb::ErrorPage(verb) => connected(global, &verb, rules::error_page::run),
         Verb::Cert(verb) => connected(global, &verb, cert::run),
+        Verb::Repository(repository::RepositoryVerb::Remote(verb)) => {
+            wait(git::run(&git::GitVerb::Remote(verb), global))
+        }
         Verb::Repository(verb) => connected(global, &verb, repository::run),
         Verb::Registry(verb) => connected(global, &verb, registry::run),
         Verb::Promote(verb) => wait(promote::run(&verb, global)),
@@ -303,8 +326,8 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> Result<(), CommandEr
         Verb::Cluster(verb) => connected(global, &verb, cluster::run),
         Verb::WhatIf(verb) => connected(global, &verb, what_if::run),
         Verb::Node(verb) => connected(global, &verb, node::run),
-        Verb::Completions(verb) => completions::run(&verb, Arguments::command(), output),
-        Verb::ManPages(verb) => man_pages::run(&verb, Arguments::command()),
+        Verb::Completions(verb) => completions::run(&verb, Arguments::definition(), output),
+        Verb::ManPages(verb) => man_pages::run(&verb, Arguments::definition()),
     }
 }
 
@@ -325,20 +348,10 @@ pub(crate) fn connected<T>(
 }
 
 /// Runs a verb on one thread, which is enough to wait for the cluster.
-fn wait(verb: impl Future<Output = Result<(), CommandError>>) -> Result<(), CommandError> {
+fn wait<T>(verb: impl Future<Output = Result<T, CommandError>>) -> Result<T, CommandError> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| CommandError::file("start the runtime", &error))?
         .block_on(verb)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_definition_holds_together() {
-        Arguments::command().debug_assert();
-    }
 }

@@ -1,4 +1,4 @@
-//! `pm what-if`: the consequences of an event, without changing anything.
+//! `pm cluster what-if`: the consequences of an event, without changing anything.
 
 use clap::Subcommand;
 use common::api::NoQuery;

@@ -37,7 +37,7 @@ pub const PATHS_MAX: usize = 64;
 const PATH_MAX_BYTES: usize = 255;
 
 /// The cost of keeping files, for notices.
-pub const COST: &str = "all instances run on one machine, and requests wait during each deployment, because the old version stops before the new one starts";
+pub const COST: &str = "all instances run on one machine, and requests wait during each deployment, because the old release stops before the new one starts";
 
 /// A path below the application's directory, without `.`, `..` or a leading slash.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]

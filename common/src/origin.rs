@@ -83,7 +83,7 @@ impl fmt::Display for Origin {
 #[must_use]
 pub fn address(remote: &str) -> Option<String> {
     let remote = remote.trim();
-    // `ext::…` is a command, such as those that `pm git remote` adds.
+    // `ext::…` is a command, such as those that `pm repository remote` adds.
     if remote.contains("::") && !remote.contains('[') {
         return None;
     }

@@ -92,7 +92,28 @@ impl PmOutput {
     /// # Errors
     /// As [`of`](Self::of).
     pub async fn by(program: &Path, config_home: &Path, arguments: &[&str]) -> Result<Self> {
-        let output = Command::new(program)
+        Self::run(&mut Command::new(program), config_home, arguments).await
+    }
+
+    /// The same in another working directory.
+    ///
+    /// # Errors
+    /// As [`of`](Self::of).
+    pub async fn in_directory(
+        directory: &Path,
+        config_home: &Path,
+        arguments: &[&str],
+    ) -> Result<Self> {
+        Self::run(
+            Command::new(pm_program()?).current_dir(directory),
+            config_home,
+            arguments,
+        )
+        .await
+    }
+
+    async fn run(command: &mut Command, config_home: &Path, arguments: &[&str]) -> Result<Self> {
+        let output = command
             .args(arguments)
             .env("XDG_CONFIG_HOME", config_home)
             .env_remove("PM_URL")

@@ -1,5 +1,5 @@
 # Web crons: the cluster calls these URIs of the current version, once for each time, and says how it went.
-# `pm validate manifests/crons` prints when; `pm cron run chores clean` does not wait for it.
+# `pm app validate manifests/crons` prints when; `pm cron run chores clean` does not wait for it.
 manifest:
   format: 1
 

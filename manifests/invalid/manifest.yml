@@ -1,4 +1,4 @@
-# Everything here is wrong on purpose: `pm validate manifests/invalid` lists all of it at once.
+# Everything here is wrong on purpose: `pm app validate manifests/invalid` lists all of it at once.
 # A test pins every line below; change both together.
 manifest:
   format: 2

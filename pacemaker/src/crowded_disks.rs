@@ -58,11 +58,11 @@ impl Duty for CrowdedDisks {
         };
         for versions in old {
             let application = versions.application;
-            tracing::warn!(%application, versions = ?versions.versions, "dropping old versions, because the disk of a pacemaker is crowded");
+            tracing::warn!(%application, versions = ?versions.versions, "dropping old releases, because the disk of a pacemaker is crowded");
             if let Err(reason) =
                 propose_as_platform(&self.proposer, Command::DropVersions(versions)).await
             {
-                tracing::warn!(%application, reason, "could not drop old versions");
+                tracing::warn!(%application, reason, "could not drop old releases");
             }
         }
         AttemptOutcome::RetryAfter(pause)

@@ -1,6 +1,5 @@
 //! One-off commands: the pacemaker prepares an instance, and the heart of a node runs it and streams its output.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use common::api::runs::{HEART_RUN, HeartRun};

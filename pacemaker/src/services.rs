@@ -41,7 +41,6 @@ use pacemaker_core::services::Source;
 use serde_json::{Map, Value};
 
 use crate::context::ClusterContext;
-use crate::replica::Replica;
 use crate::sealing::Sealer;
 use crate::services::servers::ManagedService;
 

@@ -21,7 +21,7 @@ use crate::backups::{
     Archiver, BackupSchedule, Discards, JobProgress, OldDataDeletions, Recoveries, TestRestores,
     Upgrades,
 };
-use crate::blobs::{Blobs, CronLogs, Packages};
+use crate::blobs::Blobs;
 use crate::certificates::{CertificateKeeper, RenewalInformation};
 use crate::cluster_backup::ScheduledBackups;
 use crate::config::Config;

@@ -1,7 +1,6 @@
-//! `pm cert dns`: the providers at which the cluster creates DNS records for wildcard certificates.
+//! `pm domain cert dns`: the providers at which the cluster creates DNS records for wildcard certificates.
 
 use clap::{Args, ValueEnum};
-use common::api::NoQuery;
 use common::api::dns::{DnsProvider, DnsZoneRequest, LIST, REMOVE, SET};
 use common::id::HostPattern;
 use serde_json::json;
@@ -12,13 +11,13 @@ use crate::login::Secrets;
 use crate::output::table;
 use crate::value;
 
-/// Arguments of `pm cert dns`.
+/// Arguments of `pm domain cert dns`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-  pm cert dns example.com cloudflare
-  pm cert dns example.com route53 --key-id AKIA…
-  pm cert dns example.com rfc2136 --server ns1.example.com --key-id acme
-  pm cert dns example.com none
+  pm domain cert dns example.com cloudflare
+  pm domain cert dns example.com route53 --key-id AKIA…
+  pm domain cert dns example.com rfc2136 --server ns1.example.com --key-id acme
+  pm domain cert dns example.com none
 The token or key is asked for, or read from a line of standard input.")]
 pub(crate) struct DnsArguments {
     /// The zone, as the provider lists it [default: list the zones].
@@ -56,7 +55,7 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     let (client, output) = (&connection.client, connection.output);
     let Some(zone) = arguments.zone.clone() else {
-        let zones = connection.get(&LIST, (), &LIST.action).await?;
+        let zones = connection.get(&LIST, (), LIST.action).await?;
         let rows = zones
             .iter()
             .map(|one| vec![one.zone.clone(), one.provider.clone()]);

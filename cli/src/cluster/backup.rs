@@ -9,7 +9,6 @@ use std::pin::pin;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, ValueHint};
-use common::api::NoQuery;
 use common::api::cluster_backups::{
     ClusterBackupRequest, ClusterBackupsView, DOWNLOAD, END_SCHEDULE, LIST, ORDER,
 };
@@ -19,7 +18,7 @@ use futures_util::StreamExt as _;
 use pacemaker::ClusterBackup;
 use serde_json::json;
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::login::Secrets;
 use crate::output::{ago, table};
@@ -30,7 +29,7 @@ use crate::value::{self, STANDARD_STREAM, Time};
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("what").required(true), after_long_help = "\
   pm cluster backup cluster.tar   writes a file, which contains the key to all secrets
-  pm cluster backup --every 1d    makes one in the bucket of `pm service store`, now and every day
+  pm cluster backup --every 1d    makes one in the bucket of `pm cluster bucket`, now and every day
   pm cluster backup --every off   ends the schedule
 Backups in the bucket are locked with a passphrase, which is asked for the first time.")]
 pub(crate) struct BackupArguments {
@@ -102,7 +101,7 @@ pub(super) async fn run(
         None if arguments.list => {}
         None if arguments.every == Some(OFF) => {
             connection
-                .change(&END_SCHEDULE, (), &(), &END_SCHEDULE.action)
+                .change(&END_SCHEDULE, (), &(), END_SCHEDULE.action)
                 .await?;
         }
         None => order(connection, arguments).await?,
@@ -195,7 +194,7 @@ async fn order(connection: &Connection, arguments: &BackupArguments) -> Result<(
 }
 
 async fn view(connection: &Connection) -> Result<ClusterBackupsView, CommandError> {
-    connection.get(&LIST, (), &LIST.action).await
+    connection.get(&LIST, (), LIST.action).await
 }
 
 fn in_words(view: &ClusterBackupsView) -> String {

@@ -1,6 +1,5 @@
 //! `pm cluster disk`: what takes disk space, by machine and application.
 
-use common::api::NoQuery;
 use common::api::disks::{ApplicationDisk, NodeDisk, USAGE};
 use common::size::ByteSize;
 
@@ -10,10 +9,10 @@ use crate::output::table;
 
 /// The commands that free the space in each column.
 const ADVICE: &str = "To free space: `pm service shell` for data, `pm service backup --delete` for backups and replaced \
-data, and `pm delete` for an application. On a disk that is over 80 % full, old versions are dropped automatically.\n";
+data, and `pm app delete` for an application. On a disk that is over 80 % full, old releases are dropped automatically.\n";
 
 pub(super) async fn run(connection: &Connection) -> Result<(), CommandError> {
-    let disks = connection.get(&USAGE, (), &USAGE.action).await?;
+    let disks = connection.get(&USAGE, (), USAGE.action).await?;
     connection.output.result(&disks, |disks| {
         let nodes: Vec<String> = disks.iter().map(of_node).collect();
         format!("{}\n{ADVICE}", nodes.join("\n"))

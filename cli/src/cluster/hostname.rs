@@ -6,7 +6,7 @@ use common::api::cluster::{FORGET_HOSTNAME, SET_HOSTNAME};
 use common::id::HostPattern;
 use serde_json::json;
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::value;
 

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use clap::Args;
-use common::api::NoQuery;
 use common::api::applications::VIEW;
 use common::api::moves::{InstanceMove, InstanceMoveRequest, PLAN, START};
 use tokio::time::{Instant, MissedTickBehavior};
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::output::table;
 
@@ -30,7 +29,7 @@ pub(super) async fn run(
     connection: &Connection,
     arguments: &RebalanceArguments,
 ) -> Result<(), CommandError> {
-    let plan = async || connection.get(&PLAN, (), &PLAN.action).await;
+    let plan = async || connection.get(&PLAN, (), PLAN.action).await;
     let mut moves = plan().await?;
     if !arguments.dry_run {
         // Each move is planned again, because instances may have written files or grown in the meantime.
@@ -70,12 +69,12 @@ async fn carry_out(
         instance: one.instance,
         to: one.to,
     };
-    connection.change(&START, (), &request, &doing).await?;
+    connection.change(&START, (), &request, doing).await?;
     let mut looks = tokio::time::interval(LOOK_INTERVAL);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let until = Instant::now() + MOVE_PATIENCE;
     while looks.tick().await < until {
-        let view = connection.get(&VIEW, one.application, &doing).await?;
+        let view = connection.get(&VIEW, one.application, doing).await?;
         let types = view
             .versions
             .iter()

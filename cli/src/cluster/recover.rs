@@ -116,7 +116,7 @@ pub(crate) async fn run(arguments: &RecoverArguments, output: Output) -> Result<
         .map_err(|error| failed(&error))?;
     output.result(&recovered, |recovered| {
         format!(
-            "{}\nStart the agent: `systemctl start paasmaker`. Then remove the lost machines with `pm node remove`, and add new ones with `pm cluster token --roles pacemaker,heart,router`. `pm service store` lists backups in a bucket that were made later.",
+            "{}\nStart the agent: `systemctl start paasmaker`. Then remove the lost machines with `pm node remove`, and add new ones with `pm cluster token --roles pacemaker,heart,router`. `pm cluster bucket` lists backups in a bucket that were made later.",
             described(recovered, "are removed from the group")
         )
     })

@@ -6,7 +6,7 @@ use common::api::crons::{ADD, NewCron, REMOVE};
 use common::id::{ApplicationName, InstanceTypeName};
 
 use super::CronTarget;
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::suggestion::typed_application;
 

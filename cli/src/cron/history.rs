@@ -81,7 +81,7 @@ fn human(runs: &[CronRunView]) -> String {
             "LATE",
             "TOOK",
             "TRIES",
-            "VERSION",
+            "RELEASE",
             "INSTANCE",
             "OUTCOME",
         ],

@@ -28,7 +28,7 @@ pub(super) async fn run(
 fn human(view: &ApplicationView, crons: &[CronView]) -> String {
     let (application, is_served) = (&view.name, view.current.is_some());
     let idle = format!(
-        "Crons run only in the current version, and `{application}` has none: `pm version promote {} N` makes version N current.\n",
+        "Crons run only in the current release, and `{application}` has none: `pm release promote {} N` makes release N current.\n",
         typed_application(view)
     );
     match (crons, is_served) {

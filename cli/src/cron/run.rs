@@ -208,7 +208,7 @@ fn say_what_to_do(
     }
     match error.code.as_str() {
         "version_state" => error.next(format!(
-            "`pm version promote {application} N` makes a version current"
+            "`pm release promote {application} N` makes a release current"
         )),
         "busy" => error.next(format!(
             "`pm cron history {application} {}` shows the run in progress",

@@ -34,18 +34,18 @@ pub(super) fn human(deployed: &DeployOutput) -> String {
     } = deployed;
     if let Some(revision) = &deployed.unchanged {
         return format!(
-            "Nothing has changed: version {version} already is commit {revision}. `pm restart` replaces its processes, and `pm deploy --rebuild {application}` builds it again."
+            "Nothing has changed: release {version} already is commit {revision}. `pm restart` replaces its processes, and `pm deploy --rebuild {application}` builds it again."
         );
     }
     if job.is_none() {
-        return format!("Nothing has changed: version {version} has the same files.");
+        return format!("Nothing has changed: release {version} has the same files.");
     }
     if let Some(job) = job.filter(|_| !deployed.is_finished) {
         return format!(
-            "Job {job} is deploying version {version} of `{application}`; `pm job follow {job}` shows its progress."
+            "Job {job} is deploying release {version} of `{application}`; `pm job follow {job}` shows its progress."
         );
     }
-    let mut text = format!("Deployed version {version} of `{application}`.\n");
+    let mut text = format!("Deployed release {version} of `{application}`.\n");
     for url in &deployed.urls {
         text.push_str(url);
         text.push('\n');

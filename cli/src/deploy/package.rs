@@ -211,7 +211,7 @@ pub(super) fn blame_older_release(error: CommandError) -> CommandError {
         return error;
     }
     error.next(format!(
-        "upgrade the nodes with an older release of pm, which does not support this, or add it to {PMIGNORE}"
+        "upgrade the nodes with an older version of pm, which does not support this, or add it to {PMIGNORE}"
     ))
 }
 

@@ -5,7 +5,7 @@ use common::id::ApplicationName;
 
 use super::{DeployArguments, deploying, human, read_manifest, see_through};
 use crate::access::GlobalArguments;
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::turn::in_turn;
 
@@ -32,14 +32,14 @@ pub(super) async fn run(
         (Err(error), Some(version)) if error.code == code::UNCHANGED => {
             let result = serde_json::json!({ "application": name, "version": version, "job": null, "urls": before.urls });
             return connection.output.result(&result, |_| {
-                format!("Nothing has changed: version {version} has the newest images.")
+                format!("Nothing has changed: release {version} has the newest images.")
             });
         }
         (started, _) => started?,
     };
     connection
         .progress
-        .line("building the source of the current version again; no files are sent");
+        .line("building the source of the current release again; no files are sent");
     let deployed = see_through(
         connection,
         arguments,

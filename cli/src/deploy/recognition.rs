@@ -1,7 +1,7 @@
 //! Finds the manifest of a deployment. A project without one is read twice: first alone, to find its name and its
 //! faults, and then with what the cluster can run and how it has built the application so far.
 
-use common::api::{ApplicationView, NoQuery, runtimes};
+use common::api::{ApplicationView, runtimes};
 use project::Approach;
 
 use super::{DeployArguments, deploying, find};

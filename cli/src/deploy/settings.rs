@@ -7,7 +7,7 @@ use common::api::settings::{CHANGE, ChangeSettings, LIST, SettingChange, Setting
 use common::id::{ApplicationName, InstanceTypeName};
 use project::ComposeSettings;
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::suggestion::typed_in;
 
@@ -69,7 +69,7 @@ pub(super) async fn import(
             application: name.clone(),
             changes,
         };
-        connection.change(&CHANGE, (), &request, &doing).await?;
+        connection.change(&CHANGE, (), &request, doing).await?;
     }
     Ok(())
 }

@@ -21,7 +21,7 @@ use crate::suggestion::typed_in;
   pm env set shop DATABASE_PASSWORD         # asks for the value, or reads it from standard input
   pm env set shop SECRET_KEY --generate     # makes a random value
 Other users of this machine can read what you write after `=`, and so can everybody who may see the application's
-settings. The current version restarts with the new settings, without losing a request.")]
+settings. The current release restarts with the new settings, without losing a request.")]
 pub(crate) struct SetArguments {
     /// The application; it need not be deployed yet.
     application: ApplicationName,

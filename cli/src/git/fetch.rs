@@ -51,7 +51,7 @@ pub(super) async fn run(
     };
     match &deployed {
         Ok(DeployOutput { version, urls, .. }) => {
-            let words = format!("It is version {version}.");
+            let words = format!("It is release {version}.");
             let url = urls.first().map(String::as_str);
             reporter.tell(Progress::Deployed, &words, url).await;
         }

@@ -95,7 +95,7 @@ fn check_commit(pushed: &PushedArguments, doing: &str) -> Result<(), CommandErro
     let is_nothing = |commit: &str| commit.chars().all(|digit| digit == NOTHING);
     if is_nothing(&pushed.new) {
         let why = "a deployed branch cannot be deleted";
-        return Err(failed(doing, &why).next("`pm delete` deletes the application"));
+        return Err(failed(doing, &why).next("`pm app delete` deletes the application"));
     }
     let kind = told(here(&["cat-file", "-t", &pushed.new]), doing)?;
     if kind != "commit" {

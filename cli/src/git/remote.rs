@@ -1,4 +1,4 @@
-//! `pm git remote`: adds a remote to a repository, so that `git push` deploys.
+//! `pm repository remote`: adds a remote to a repository, so that `git push` deploys.
 
 use std::path::Path;
 
@@ -17,7 +17,7 @@ const TRANSPORT: &str = "ext::";
 /// Git replaces this with the service that it wants.
 const SERVICE: &str = "%S";
 
-/// Arguments of `pm git remote`.
+/// Arguments of `pm repository remote`.
 #[derive(Debug, Args)]
 pub(crate) struct RemoteArguments {
     /// The application.

@@ -11,7 +11,7 @@ use common::time::Span;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::confirm;
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::follow::INTERRUPTED;
 use crate::node::{point_to_list, view};

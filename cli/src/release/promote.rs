@@ -6,7 +6,7 @@ use common::api::applications::ACT_ON_VERSION;
 use common::api::rules::{WEIGH, Weight};
 use common::id::{ApplicationName, VersionNumber};
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::job::finish;
 
@@ -16,7 +16,7 @@ pub(crate) struct PromoteArguments {
     /// The application.
     application: ApplicationName,
     /// The release, as in `pm release list`. `pm deploy --no-promote` makes one that is not current.
-    #[arg(value_parser = super::release)]
+    #[arg(value_parser = crate::value::release)]
     release: VersionNumber,
     /// Its share of the visitors. Below 100%, it is rolled back if it has more errors or is slower. 0% stops it.
     #[arg(long, value_name = "PERCENT", default_value = "100%", value_parser = percent)]
@@ -39,7 +39,7 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     let (name, version) = (&arguments.application, arguments.release);
     let id = connection.application(name).await?.id;
-    let doing = format!("promote release r{version} of `{name}`");
+    let doing = format!("promote release {version} of `{name}`");
     let act = |step| connection.change(&ACT_ON_VERSION, (id, version, step), &(), &doing);
     let started = match arguments.weight {
         0 => act(VersionAction::Stop).await?,

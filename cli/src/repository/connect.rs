@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::fetch;
 use super::keys::{self, GeneratedKeys};
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::source::FolderArguments;
 use crate::suggestion::typed_in;

@@ -1,4 +1,4 @@
-//! `pm access`: a password, a login or a list of addresses in front of an application.
+//! `pm route access`: a password, a login or a list of addresses in front of an application.
 
 use clap::{ArgAction, Subcommand};
 use common::api::rules::{RuleChange, RulesView};

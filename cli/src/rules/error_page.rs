@@ -1,4 +1,4 @@
-//! `pm error-page`: the pages that browsers get for errors of the router.
+//! `pm route error-page`: the pages that browsers get for errors of the router.
 
 use std::path::PathBuf;
 

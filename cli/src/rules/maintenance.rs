@@ -1,4 +1,4 @@
-//! `pm maintenance`: keeps visitors away from an application that continues to run.
+//! `pm route maintenance`: keeps visitors away from an application that continues to run.
 
 use std::path::PathBuf;
 

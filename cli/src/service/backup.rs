@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use clap::Args;
-use common::api::NoQuery;
 use common::api::applications::{ServiceView, VIEW};
 use common::api::backups::{BackupOccasion, TEMPORARY, TemporaryRequest};
 use common::api::buckets::{ADOPT, AdoptRequest};
@@ -27,8 +26,8 @@ use crate::value;
 #[command(after_long_help = "\
   pm service backup shop                       makes a backup now, in addition to the nightly ones
   pm service backup shop --all                 makes one of each database and directory, as a set
-  pm service backup shop --every 24 --keep 14  makes one every day, and keeps two weeks of them
-  pm service backup shop --every 0             stops scheduled backups, including the nightly ones
+  pm service backup shop --every 1d --keep 14  makes one every day, and keeps two weeks of them
+  pm service backup shop --every off           stops scheduled backups, including the nightly ones
   pm service backup shop --download 3 > 3.gz   writes backup 3 to a file
   pm service backup shop --delete 3            deletes backup 3")]
 pub(crate) struct BackupArguments {
@@ -37,8 +36,8 @@ pub(crate) struct BackupArguments {
     /// Back up all databases and directories of the application as one set.
     #[arg(long, conflicts_with_all = ["service", "every", "delete", "download", "adopt"])]
     all: bool,
-    /// Make a backup every so many hours; 0 stops this.
-    #[arg(long, value_name = "HOURS", value_parser = value::count)]
+    /// Make a backup at this interval, such as 6h or 1d; or `off`. A bare number is hours.
+    #[arg(long, value_name = "TIME", value_parser = hours)]
     every: Option<u32>,
     /// Keep so many of the newest backups [default: as before, or 7].
     #[arg(long, value_name = "COUNT", value_parser = value::count, requires = "every")]
@@ -49,7 +48,7 @@ pub(crate) struct BackupArguments {
     /// Write the backup with this number to standard output, compressed by gzip.
     #[arg(long, value_name = "NUMBER", conflicts_with_all = ["every", "delete"])]
     download: Option<u64>,
-    /// Add a backup from the bucket that the cluster does not know, as listed by `pm service store`.
+    /// Add a backup from the bucket that the cluster does not know, as listed by `pm cluster bucket`.
     #[arg(long, value_name = "OBJECT", conflicts_with_all = ["every", "delete", "download"])]
     adopt: Option<String>,
 }
@@ -58,6 +57,16 @@ pub(crate) struct BackupArguments {
 const KEEP: u32 = 7;
 /// The time between two requests for the state of a task.
 const ASK_INTERVAL: Duration = Duration::from_millis(300);
+
+fn hours(text: &str) -> Result<u32, String> {
+    const HOUR_MS: u64 = 3_600_000;
+    let hours = match text.parse() {
+        Ok(value::Time(span)) if span.0 % HOUR_MS == 0 => u32::try_from(span.0 / HOUR_MS).ok(),
+        _ if text == "off" => Some(0),
+        _ => text.trim().parse().ok(),
+    };
+    hours.ok_or_else(|| format!("`{text}` is not `off` or whole hours, such as 6h or 1d"))
+}
 
 /// Makes a backup now, changes the schedule, or handles an existing backup.
 pub(super) async fn run(
@@ -245,7 +254,7 @@ pub(super) async fn wait_until(
     let mut is_spinning = false;
     loop {
         let mut services = connection
-            .get(&VIEW, application, &doing)
+            .get(&VIEW, application, doing)
             .await?
             .services
             .into_iter();

@@ -14,7 +14,7 @@ use serde_json::json;
 use super::backup::make_temporary;
 use super::{ServiceTarget, find};
 use crate::confirm;
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::job::finish;
 use crate::new_application;

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::find;
 use super::restore::RestoreArguments;
 use crate::confirm;
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::suggestion::without_asking;
 

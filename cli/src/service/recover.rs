@@ -13,7 +13,7 @@ use jiff::civil::{DateTime, Time};
 use tokio::time::Instant;
 
 use super::backup::show_job;
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::output::ago;
 use crate::output::local;

@@ -16,7 +16,7 @@ use serde_json::json;
 use super::backup::{follow, show_job, wait_for_backup};
 use super::{ServiceTarget, choose, copy, find, recover, upload};
 use crate::confirm;
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::output::{ago, local};
 use crate::suggestion::{typed_application, without_asking};
@@ -273,7 +273,7 @@ pub(crate) async fn order(
 ) -> Result<ServiceView, CommandError> {
     wait_for_backup(connection, (application.id, service), doing).await?;
     let names = (application.id, service.clone());
-    let accepted = connection.change(&RESTORE, names, request, &doing).await?;
+    let accepted = connection.change(&RESTORE, names, request, doing).await?;
     let job = accepted.job;
     show_job(connection, job, doing).await?;
     let after = follow(connection, (application.id, service), accepted, doing).await?;

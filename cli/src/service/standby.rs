@@ -12,7 +12,7 @@ use serde_json::json;
 use super::backup::wait_until;
 use super::{ServiceTarget, find};
 use crate::configuration::flags::ConfigurationArguments;
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::output::Output;
 use crate::{configuration, confirm, value};

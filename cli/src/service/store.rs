@@ -1,4 +1,4 @@
-//! `pm service store`: chooses and shows where backups are kept.
+//! `pm cluster bucket`: chooses and shows where backups are kept.
 
 use clap::Args;
 use common::api::NoQuery;
@@ -8,18 +8,18 @@ use common::api::buckets::{
 use common::size::ByteSize;
 use serde::Serialize;
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::login::Secrets;
 use crate::output::{ago, table};
 
-/// Arguments of `pm service store`.
+/// Arguments of `pm cluster bucket`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-  pm service store                                            shows where backups are kept
-  pm service store s3://backups/cluster --access-key AKIA…    uses a bucket at Amazon
-  pm service store s3://backups --endpoint https://s3.example.com --access-key me
-  pm service store --here                                     uses the pacemakers again")]
+  pm cluster bucket                                            shows where backups are kept
+  pm cluster bucket s3://backups/cluster --access-key AKIA…    uses a bucket at Amazon
+  pm cluster bucket s3://backups --endpoint https://s3.example.com --access-key me
+  pm cluster bucket --here                                     uses the pacemakers again")]
 pub(crate) struct StoreArguments {
     /// The bucket: s3://BUCKET/PREFIX.
     #[arg(requires = "access_key")]
@@ -38,7 +38,7 @@ pub(crate) struct StoreArguments {
     here: bool,
 }
 
-pub(super) async fn run(
+pub(crate) async fn run(
     connection: &Connection,
     arguments: &StoreArguments,
 ) -> Result<(), CommandError> {
@@ -56,7 +56,7 @@ pub(super) async fn run(
     };
     if arguments.here || bucket.is_some() {
         let request = BucketRequest { bucket };
-        connection.change(&KEEP, (), &request, &doing).await?;
+        connection.change(&KEEP, (), &request, doing).await?;
     }
     let view = connection
         .get(&BUCKET, (), "show where backups are kept")

@@ -6,7 +6,7 @@ use common::api::upgrades::{DELETE_OLD_DATA, UPGRADE, UpgradeRequest, UpgradeVie
 use super::backup::follow;
 use super::{ServiceTarget, find};
 use crate::confirm;
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 use crate::output::until;
 use crate::suggestion::{typed_application, without_asking};

@@ -38,7 +38,7 @@ pub(super) fn instances(statistics: &Statistics) -> String {
     if statistics.series.is_empty() {
         return format!("No instances.\n{}", silent(&statistics.silent));
     }
-    let header = [&["INSTANCE", "TYPE", "VERSION", "NODE"], &MEASURES[..]].concat();
+    let header = [&["INSTANCE", "TYPE", "RELEASE", "NODE"], &MEASURES[..]].concat();
     let rows = busiest(statistics).map(|(series, point)| {
         let names = vec![
             optional(series.instance.as_ref()),

@@ -4,7 +4,6 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use common::api::NoQuery;
 use common::api::certificates::{
     AuthorityRequest, CertificatesView, LIST, NewAuthority, SET_AUTHORITY,
 };
@@ -20,7 +19,7 @@ use super::server::Server;
 use super::{DOING, POLL_INTERVAL, UpArguments};
 use crate::cert::LETS_ENCRYPT;
 use crate::cluster;
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::{CommandError, code};
 
 /// Networks that a public authority cannot reach.
@@ -41,7 +40,7 @@ const CERTIFICATE_PATIENCE: Duration = Duration::from_secs(40);
 /// How long to wait for the DNS.
 const LOOKUP_PATIENCE: Duration = Duration::from_secs(3);
 
-/// An authority that needs no further settings. `pm cert authority` has the others.
+/// An authority that needs no further settings. `pm domain cert authority` has the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum AuthorityName {
     Letsencrypt,
@@ -162,12 +161,12 @@ async fn set_authority(
     });
     let request = AuthorityRequest { authority };
     connection
-        .change(&SET_AUTHORITY, (), &request, &SET_AUTHORITY.action)
+        .change(&SET_AUTHORITY, (), &request, SET_AUTHORITY.action)
         .await
 }
 
 async fn certificates(connection: &Connection) -> Result<CertificatesView, CommandError> {
-    connection.get(&LIST, (), &LIST.action).await
+    connection.get(&LIST, (), LIST.action).await
 }
 
 /// Waits for the console's certificate. Returns whether it has one, and a sentence about HTTPS.
@@ -196,24 +195,30 @@ async fn https(connection: &Connection, name: &str) -> Result<(bool, String), Co
             (true, Some(None), _) => {
                 break (
                     true,
-                    "works, but browsers warn until they trust the output of `pm cert root`"
+                    "works, but browsers warn until they trust the output of `pm domain cert root`"
                         .to_owned(),
                 );
             }
             (true, ..) => break (true, "works".to_owned()),
             (false, None, _) => {
-                break (false, "is off: `pm cert authority` turns it on".to_owned());
+                break (
+                    false,
+                    "is off: `pm domain cert authority` turns it on".to_owned(),
+                );
             }
             (false, _, Some(missing)) => {
                 break (
                     false,
-                    format!("does not work yet: {}. See `pm cert list`", missing.why),
+                    format!(
+                        "does not work yet: {}. See `pm domain cert list`",
+                        missing.why
+                    ),
                 );
             }
             (false, ..) if Instant::now() >= deadline => {
                 break (
                     false,
-                    "does not work yet: `pm cert list` says why".to_owned(),
+                    "does not work yet: `pm domain cert list` says why".to_owned(),
                 );
             }
             (false, ..) => tokio::time::sleep_until(Instant::now() + POLL_INTERVAL).await,
@@ -286,7 +291,7 @@ pub(super) async fn report(
             "The cluster is up, with {} {}, and you are logged in.\n\n\
              Console  {console}\nNames    *.{hostname}\nHTTP     {http}\nHTTPS    {https}\n{}\n\
              Next: `pm deploy` in a project, and `pm user invite NAME --role admin` for the console.\n\
-             Applications use the servers' own languages and databases, which `pm runtime list` shows.",
+             Applications use the servers' own languages and databases, which `pm cluster runtime list` shows.",
             nodes.len(),
             if nodes.len() == 1 { "machine" } else { "machines" },
             ssh.unwrap_or_default()

@@ -11,7 +11,7 @@ use pacemaker_client::tls::fingerprint;
 use serde::Serialize;
 
 use super::role::ROLES_HELP;
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::credentials::Logins;
 use crate::error::CommandError;
 use crate::output::until;

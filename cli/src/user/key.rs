@@ -3,12 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Subcommand, ValueHint};
-use common::api::NoQuery;
 use common::api::ssh_keys::{ADD, LIST, NewSshKey, REMOVE, SshKeyView};
 use common::id::TokenId;
 use common::person::PersonName;
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::output::{ago, table};
 use crate::{text_file, value};
@@ -38,7 +37,7 @@ pub(super) async fn run(connection: &Connection, verb: &KeyVerb) -> Result<(), C
     match verb {
         KeyVerb::Add { file, user } => add(connection, file, user.clone()).await,
         KeyVerb::List => {
-            let keys = connection.get(&LIST, (), &LIST.action).await?;
+            let keys = connection.get(&LIST, (), LIST.action).await?;
             let head = ["KEY", "USER", "NAME", "LAST USED", "FINGERPRINT"];
             output.result(&keys, |keys| table(&head, keys.iter().map(row)))
         }

@@ -1,10 +1,9 @@
 //! `pm user provider`: chooses the `OpenID` Connect provider at which people log in, or shows it.
 
 use clap::Args;
-use common::api::NoQuery;
 use common::api::people::{PROVIDER, ProviderView, SET_PROVIDER};
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 
 /// Arguments of `pm user provider`.
@@ -43,10 +42,10 @@ pub(super) async fn run(
             trusts_addresses: arguments.trust_addresses,
         };
         connection
-            .change(&SET_PROVIDER, (), &request, &SET_PROVIDER.action)
+            .change(&SET_PROVIDER, (), &request, SET_PROVIDER.action)
             .await?;
     }
-    let provider = connection.get(&PROVIDER, (), &PROVIDER.action).await?;
+    let provider = connection.get(&PROVIDER, (), PROVIDER.action).await?;
     connection.output.result(&provider, |provider| match &provider.issuer {
         None => "People log in with passwords only.".to_owned(),
         Some(issuer) => format!(

@@ -6,7 +6,7 @@ use common::id::{ApplicationName, WorkspaceStub};
 use common::person::{PersonName, PersonNameError};
 use common::rights::UserRole;
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::CommandError;
 
 /// What each role may do.

@@ -8,7 +8,7 @@ use common::settings::VariableName;
 use common::time::Span;
 use common::workspace::{Workspace, WorkspaceLimits, WorkspacePolicy};
 
-use crate::connection::{Connection, idempotency_key};
+use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::value;
 

@@ -32,10 +32,10 @@ fn help_of_every_verb_goes_to_stdout() {
         "agent",
         "cluster",
         "login",
-        "validate",
+        "app",
         "deploy",
         "status",
-        "version",
+        "release",
         "rollback",
         "restart",
         "scale",
@@ -45,7 +45,6 @@ fn help_of_every_verb_goes_to_stdout() {
         "why",
         "workspace",
         "node",
-        "completions",
     ] {
         assert!(all.stdout.contains(&format!("  {verb} ")), "{verb}");
         let one = pm(home.path(), &[verb, "--help"]);

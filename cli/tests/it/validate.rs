@@ -1,4 +1,4 @@
-//! `pm validate`, and `pm deploy` of what is not valid.
+//! `pm app validate`, and `pm deploy` of what is not valid.
 
 use crate::support::pm;
 

@@ -1,6 +1,5 @@
 //! Why a directory cannot be packed.
 
-use std::fmt;
 use std::io;
 use std::path::PathBuf;
 

@@ -57,7 +57,7 @@ pub const VIEW: Endpoint<ApplicationId, NoQuery, (), Json<ApplicationView>> = En
 pub const DELETE: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoint::delete(
     "/v1/applications/{application}",
     "delete the application",
-    "Delete an application with all its versions, after a final backup of its services, which is kept for a week",
+    "Delete an application with all its releases, after a final backup of its services, which is kept for a week",
 )
 .answers(202)
 .role(UserRole::Operator);
@@ -76,7 +76,7 @@ pub const DELETE_WITHOUT_BACKUP: Endpoint<ApplicationId, NoQuery, (), Json<JobSt
 pub const ROLLBACK: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoint::post(
     "/v1/applications/{application}/rollback",
     "roll the application back",
-    "Roll back to the previous version",
+    "Roll back to the previous release",
 )
 .answers(202)
 .role(UserRole::Developer);
@@ -85,7 +85,7 @@ pub const ROLLBACK: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = End
 pub const RESTART: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoint::post(
     "/v1/applications/{application}/restart",
     "restart the application",
-    "Replace the processes of the current version with new ones",
+    "Replace the processes of the current release with new ones",
 )
 .answers(202)
 .role(UserRole::Developer);
@@ -95,7 +95,7 @@ pub const COPY: Endpoint<ApplicationId, NoQuery, Json<CopyRequest>, Json<JobStar
     Endpoint::post(
         "/v1/applications/{application}/copies",
         "deploy the application to another workspace",
-        "Deploy the current version's package to another workspace, without building it again",
+        "Deploy the current release's package to another workspace, without building it again",
     )
     .answers(202)
     .role(UserRole::Developer);
@@ -105,7 +105,7 @@ pub const REBUILD: Endpoint<ApplicationId, NoQuery, Json<RebuildRequest>, Json<J
     Endpoint::post(
         "/v1/applications/{application}/builds",
         "build the application again",
-        "Build the source of the current version again, with the current settings, and deploy the result",
+        "Build the source of the current release again, with the current settings, and deploy the result",
     )
     .answers(202)
     .role(UserRole::Developer);
@@ -115,7 +115,7 @@ pub const SCALE: Endpoint<ApplicationId, NoQuery, Json<ScaleRequest>, Json<Appli
     Endpoint::put(
         "/v1/applications/{application}/scale",
         "scale the application",
-        "Change how many instances of the current version run",
+        "Change how many instances of the current release run",
     )
     .role(UserRole::Developer);
 
@@ -127,8 +127,8 @@ pub const ACT_ON_VERSION: Endpoint<
     Json<JobStarted>,
 > = Endpoint::post(
     "/v1/applications/{application}/versions/{version}/{action}",
-    "change the version",
-    "Start, stop, promote or deregister a version",
+    "change the release",
+    "Start, stop, promote or deregister a release",
 )
 .answers(202)
 .role(UserRole::Developer);

@@ -57,7 +57,7 @@ pub enum DnsProvider {
 }
 
 impl DnsProvider {
-    /// The provider's name, as in `pm cert dns`.
+    /// The provider's name, as in `pm domain cert dns`.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {

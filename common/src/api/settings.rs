@@ -48,6 +48,9 @@ pub const CHANGE: Endpoint<(), NoQuery, Json<ChangeSettings>, Json<SettingsChang
 pub struct SettingFilter {
     /// The number of the release; the current settings if omitted.
     pub release: Option<VersionNumber>,
+    /// True to add the variables from services, the workspace and the manifest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherited: Option<bool>,
 }
 
 /// A request to change several settings in one step.
@@ -103,6 +106,26 @@ pub struct SettingView {
     pub instance_type: Option<InstanceTypeName>,
     /// The value; none for a secret.
     pub value: Option<String>,
+    /// The source of an inherited variable, such as `manifest` or `service db`; none for a setting.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
+}
+
+impl SettingView {
+    /// The variable's source, and whether a setting among `all` overrides it.
+    #[must_use]
+    pub fn describe_source(&self, all: &[Self]) -> String {
+        let overrides = |one: &Self| {
+            one.source.is_none()
+                && one.name == self.name
+                && (one.instance_type.is_none() || one.instance_type == self.instance_type)
+        };
+        match &self.source {
+            None => "setting".to_owned(),
+            Some(source) if all.iter().any(overrides) => format!("{source} (overridden)"),
+            Some(source) => source.clone(),
+        }
+    }
 }
 
 /// A warning for each service that settings override, with the command that undoes it. `application` is the name with

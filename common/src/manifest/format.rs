@@ -85,7 +85,7 @@ static APPLICATION: Table = Table {
         ),
         Key::optional(
             "keep",
-            "Directories and files of the package that persist across versions, such as data or db.sqlite3.",
+            "Directories and files of the package that persist across releases, such as data or db.sqlite3.",
             Shape::List(&KEEP),
         ),
         Key::optional(
@@ -107,12 +107,12 @@ static APPLICATION: Table = Table {
         ),
         Key::optional(
             "prepare",
-            "How to build a version from its source; done once per version.",
+            "How to build a release from its source; done once per release.",
             Shape::Map(&PREPARE),
         ),
         Key::optional(
             "release",
-            "Commands that run once per version, after prepare and before it becomes current.",
+            "Commands that run once per release, after prepare and before it becomes current.",
             Shape::Map(&RELEASE),
         ),
     ],
@@ -246,7 +246,7 @@ static INSTANCE: Table = Table {
         ),
         Key::optional(
             "hostnames",
-            "The hostnames whose requests go to the current version; a wildcard is written \"*.example.com\".",
+            "The hostnames whose requests go to the current release; a wildcard is written \"*.example.com\".",
             Shape::List(&HOSTNAMES),
         ),
         Key::optional(
@@ -279,7 +279,7 @@ static INSTANCE: Table = Table {
         ),
         Key::optional(
             "exclusive",
-            "True if only the current version may run: old instances stop before new ones start.",
+            "True if only the current release may run: old instances stop before new ones start.",
             Shape::Boolean,
         ),
         Key::optional(

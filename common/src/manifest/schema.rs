@@ -1,4 +1,4 @@
-//! The format as a JSON Schema (draft 2020-12), for editors and `pm validate --schema`.
+//! The format as a JSON Schema (draft 2020-12), for editors and `pm app validate --schema`.
 //!
 //! It is generated from the same tables as the checks, and equally strict about keys. Rules that a schema cannot
 //! express, such as unique names, are only in the checks.

@@ -54,7 +54,7 @@ impl Executor {
                     }
                 }
                 if let Err(error) = shared.trees.sweep() {
-                    tracing::warn!(%error, "could not remove the files of versions without instances");
+                    tracing::warn!(%error, "could not remove the files of releases without instances");
                 }
                 shared.planner.sweep();
                 if let Err(error) = crate::disk_reserve::fill(shared.directories.root()) {

@@ -157,11 +157,11 @@ async fn version_that_dies_after_its_deployment_is_gone_back_from() -> Result<()
         let view = dev.application("victim").await.ok()?;
         (view.current.map(|version| version.0) == Some(1) && view.job.is_none()).then_some(())
     };
-    eventually("version 1 is current again", is_back).await?;
+    eventually("release 1 is current again", is_back).await?;
 
     assert_eq!(body(&dev, "victim").await?, "good");
     let status = dev.pm(&["status", "victim"]).await?.success()?.stdout;
-    let cause = "version 2 kept crashing, so the previous version became current again";
+    let cause = "release 2 kept crashing, so the previous version became current again";
     assert!(status.contains(cause), "{status}");
     assert!(status.contains("exited with code 7"), "{status}");
     assert!(status.contains("out of ideas"), "{status}");

@@ -93,7 +93,7 @@ async fn an_empty_server_serves_an_application_and_later_gets_a_domain() -> Resu
         ],
     )?;
 
-    let state = "ssh one 'systemctl show -p MainPID paasmaker; ls -i /usr/local/bin/pm'; pm token list | wc -l";
+    let state = "ssh one 'systemctl show -p MainPID paasmaker; ls -i /usr/local/bin/pm'; pm user token list | wc -l";
     let before = servers.run(state).await?;
     let again = servers.run("pm up one").await?;
     ensure!(!again.contains("one: "), "{again}");
@@ -339,10 +339,10 @@ async fn a_cluster_and_its_data_come_back_after_every_machine_is_lost() -> Resul
             echo hush-4711 | pm env set notes TOKEN
             pm run notes -- sh -c 'echo remember >/data/files/note'
             pm service backup notes files
-            pm cluster status >status || grep 'All copies of .* node 1.*pm service store' status
+            pm cluster status >status || grep 'All copies of .* node 1.*pm cluster bucket' status
             pm cluster backup --skip-services cluster.tar
             pm cluster backup cluster.tar
-            echo "{SECRET}" | pm service store s3://backups/cluster --endpoint http://{bucket} --access-key {ACCESS_KEY}
+            echo "{SECRET}" | pm cluster bucket s3://backups/cluster --endpoint http://{bucket} --access-key {ACCESS_KEY}
             echo 'a long passphrase' | pm cluster backup --every 1d
             cp buckets/backups/cluster/clusters/*/*.tar locked.tar
             grep -q 'PRIVATE KEY' cluster.tar

@@ -45,7 +45,7 @@ async fn deleted_application_answers_what_it_has_begun_and_frees_its_name() -> R
 
     let unsure = dev.pm(&["delete", "shop"]).await?.failure()?;
     assert!(
-        unsure.stderr.contains("pm delete shop --yes"),
+        unsure.stderr.contains("pm app delete shop --yes"),
         "{}",
         unsure.stderr
     );

@@ -11,7 +11,7 @@ use crate::support::{body, deploy, processes_of};
 /// One screen.
 const SCREEN_LINES: usize = 40;
 
-/// A cluster with a good version 1, before something bad is deployed over it.
+/// A cluster with a good release 1, before something bad is deployed over it.
 struct Scene {
     dev: DevProcess,
     application: TestApp,
@@ -47,7 +47,7 @@ impl Scene {
         Ok(said)
     }
 
-    /// Version 1 serves, and nothing is left of what failed.
+    /// Release 1 serves, and nothing is left of what failed.
     async fn ends_as_before(self) -> Result<()> {
         assert_eq!(body(&self.dev, "victim").await?, "one");
         eventually(
@@ -235,7 +235,7 @@ async fn a_health_path_that_does_not_answer_is_named() -> Result<()> {
 
 #[tokio::test]
 async fn a_node_without_a_free_port_says_so() -> Result<()> {
-    // Two ports: one for version 1; a stranger has the other.
+    // Two ports: one for release 1; a stranger has the other.
     let options = DevOptions {
         instance_ports: Some(2),
         ..DevOptions::default()

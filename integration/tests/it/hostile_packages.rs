@@ -54,7 +54,7 @@ for kind, path in zip(sys.argv[3::2], sys.argv[4::2]):
         fill(archive, kind)
 "#;
 
-/// A cluster with a good version 1, and a directory that packages try to get at.
+/// A cluster with a good release 1, and a directory that packages try to get at.
 struct Scene {
     dev: DevProcess,
     application: TestApp,
@@ -126,7 +126,7 @@ impl Scene {
         }
     }
 
-    /// Version 1 serves, nothing outside was touched, and no tree or instance is left.
+    /// Release 1 serves, nothing outside was touched, and no tree or instance is left.
     async fn is_as_before(&self) -> Result<()> {
         assert_eq!(body(&self.dev, "victim").await?, "one");
         let outside = names(self.outside.path())?;

@@ -40,7 +40,7 @@ async fn cluster() -> Result<(DevProcess, Registry)> {
         .await?
         .failure()?;
     assert!(
-        refused.stderr.contains("pm registry add"),
+        refused.stderr.contains("pm workspace registry add"),
         "{}",
         refused.stderr
     );

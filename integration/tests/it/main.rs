@@ -1,6 +1,5 @@
 //! End-to-end stories: what a user types, sends and sees, against a whole cluster on this machine.
 
-#[cfg(test)]
 mod architecture;
 #[cfg(test)]
 mod bad_deployments;
@@ -22,6 +21,8 @@ mod console;
 mod contract;
 #[cfg(test)]
 mod crons;
+#[cfg(test)]
+mod current_project;
 #[cfg(test)]
 mod databases;
 #[cfg(test)]

@@ -147,11 +147,11 @@ async fn add_channels(dev: &DevProcess, receivers: &Receivers) -> Result<()> {
 
 /// Checks the message about the deployment of [`broken`] at every receiver.
 async fn check_formats(receivers: &Receivers) -> Result<()> {
-    let title = "default/shop: the deployment of version 2 failed";
+    let title = "default/shop: the deployment of release 2 failed";
     for (to, pointer, expected) in [
         ("/slack", "/text", "&lt;!channel&gt; ''' é"),
         ("/mattermost", "/text", "< !channel> ''' é"),
-        ("/discord", "/content", "Version 1 stays current"),
+        ("/discord", "/content", "Release 1 stays current"),
         (
             "/teams",
             "/attachments/0/content/body/1/inlines/0/text",

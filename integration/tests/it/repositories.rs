@@ -192,9 +192,9 @@ async fn push_to_a_forge_deploys_when_its_hook_is_genuine() -> Result<()> {
         202
     );
     let fetched = dev.pm(&["repository", "fetch", "shop"]).await?.success()?;
-    assert!(fetched.stdout.contains("version 2"), "{}", fetched.stdout);
+    assert!(fetched.stdout.contains("release 2"), "{}", fetched.stdout);
     let shown = dev.pm(&["repository", "show", "shop"]).await?.success()?;
-    assert!(!shown.stdout.contains("version 3"), "{}", shown.stdout);
+    assert!(!shown.stdout.contains("release 3"), "{}", shown.stdout);
     let tokens = dev.pm(&["token", "list"]).await?.success()?.stdout;
     assert!(!tokens.contains("repository"), "{tokens}");
 

@@ -82,7 +82,7 @@ async fn restarting_runs_new_processes_and_loses_no_request() -> Result<()> {
     load.wait_for(500).await?;
 
     let said = dev.pm(&["restart", "stale"]).await?.success()?;
-    assert!(said.stdout.contains("release r2"), "{}", said.stdout);
+    assert!(said.stdout.contains("release 2"), "{}", said.stdout);
     load.wait_for(1_000).await?;
 
     load.stop().await.all_answered()?;
@@ -139,7 +139,7 @@ async fn the_version_before_is_stopped_when_its_watch_ends() -> Result<()> {
     application.file("site/index.html", "two")?;
     deploy(&dev, &application).await?;
 
-    eventually("the instance of version 1 is stopped and kept", || async {
+    eventually("the instance of release 1 is stopped and kept", || async {
         let view = dev.application("hello").await.ok()?;
         let old = view.versions.iter().find(|version| version.number.0 == 1)?;
         let instance = old.instance_types.first()?.instances.first()?;

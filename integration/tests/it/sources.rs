@@ -67,7 +67,7 @@ async fn repository_is_deployed_by_its_address() -> Result<()> {
     assert!(listed.stdout.contains("Open the shop"), "{}", listed.stdout);
 
     let again = dev.pm(&["deploy", &address]).await?.success()?.stdout;
-    assert!(again.contains("Nothing has changed: version 1"), "{again}");
+    assert!(again.contains("Nothing has changed: release 1"), "{again}");
 
     git(&directory, &["switch", "--quiet", "--create", "sale"]).await?;
     fs::write(directory.join("site/index.html"), "second")?;

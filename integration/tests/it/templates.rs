@@ -1,4 +1,4 @@
-//! `pm new`, and deployments under another name.
+//! `pm app new`, and deployments under another name.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,7 @@ use testing::{need, require};
 
 use crate::sources::{commit, git};
 
-/// Runs `pm new` in the test's directory, and returns the project.
+/// Runs `pm app new` in the test's directory, and returns the project.
 async fn new(dev: &DevProcess, name: &str, arguments: &[&str]) -> Result<String> {
     let mut command = tokio::process::Command::new(pm_program()?);
     let output = command

@@ -40,7 +40,7 @@ async fn pm_works_through_the_https_of_routers() -> Result<()> {
     let stranger = PmOutput::with_input(home, &["login", &url, "--token-stdin"], &token).await?;
     let said = stranger.failure()?.stderr;
     assert!(
-        said.contains("was not signed") && said.contains("pm cert root"),
+        said.contains("was not signed") && said.contains("pm domain cert root"),
         "{said}"
     );
     // The hostname gets its certificate a moment after the start.

@@ -31,11 +31,11 @@ pub enum RegistryError {
     #[error("{0} has no such image or tag, or not for this processor")]
     NotFound(String),
     #[error(
-        "{0} refused access: check the name, and for a private image, run `pm registry add {0} --username NAME`"
+        "{0} refused access: check the name, and for a private image, run `pm workspace registry add {0} --username NAME`"
     )]
     Denied(String),
     #[error(
-        "{0} refuses more requests for now: log in with `pm registry add {0} --username NAME`, or use a mirror"
+        "{0} refuses more requests for now: log in with `pm workspace registry add {0} --username NAME`, or use a mirror"
     )]
     RateLimited(String),
     #[error("could not reach {0}: {1}")]

@@ -3,7 +3,7 @@
 use common::api::{ApplicationView, InstanceTypeView, InstanceView, VersionView};
 use common::id::NodeId;
 use common::instance::InstanceState;
-use common::time::{Span, Timestamp};
+use common::time::Timestamp;
 use maud::{Markup, html};
 use serde::Serialize;
 
@@ -63,7 +63,7 @@ pub(crate) fn standing(view: &ApplicationView) -> (Tone, String) {
         let words = if view.versions.is_empty() {
             "Not deployed"
         } else {
-            "No current version"
+            "No current release"
         };
         return (Tone::Off, words.to_owned());
     };

@@ -107,7 +107,7 @@ impl LogCommand for RemoveLogDrain {
         if self.find(change.state).is_none() {
             let (drain, typed) = (self.drain, change.state.typed(self.application));
             let why = format!(
-                "the application has no log drain {drain}: `pm log-drain list {typed}` shows them"
+                "the application has no log drain {drain}: `pm app log-drain list {typed}` shows them"
             );
             return Err(reject(RejectionCode::Invalid, why));
         }

@@ -60,7 +60,7 @@ impl LogCommand for SetRegistry {
             None if own.remove(&self.host).is_some() => {}
             None => {
                 let why = format!(
-                    "the workspace has no registry {}: `pm registry list` shows them",
+                    "the workspace has no registry {}: `pm workspace registry list` shows them",
                     self.host
                 );
                 return Err(reject(RejectionCode::Invalid, why));

@@ -139,7 +139,7 @@ impl UnusedPackages {
             .propose(Command::ForgetPackages(ForgetPackages { digests }))
             .await
         {
-            Ok(Ok(_)) => tracing::info!(count, "removed packages that no version needs"),
+            Ok(Ok(_)) => tracing::info!(count, "removed packages that no release needs"),
             Ok(Err(rejection)) => tracing::warn!(%rejection, "could not remove unused packages"),
             Err(error) => tracing::warn!(%error, "could not remove unused packages"),
         }

@@ -41,9 +41,11 @@ pub(super) enum AcmeError {
     Request(#[from] rcgen::Error),
     #[error("the authority's certificate cannot be used")]
     Signed(#[from] PemError),
-    #[error("the cluster's account is damaged: create another with `pm cert authority`")]
+    #[error("the cluster's account is damaged: create another with `pm domain cert authority`")]
     Account(#[from] serde_json::Error),
-    #[error("the customer's key is not valid base64url: set it again with `pm cert authority`")]
+    #[error(
+        "the customer's key is not valid base64url: set it again with `pm domain cert authority`"
+    )]
     CustomerKey,
 }
 

@@ -85,7 +85,7 @@ impl DnsEditor {
             Some(zone) => zone.map(Self::Provider).map_err(|error| error.to_string()),
             None if hook.exists() => Ok(Self::Hook(hook)),
             None => Err(format!(
-                "a wildcard needs a DNS record: choose the provider that creates it with `pm cert dns`, or write the program {}",
+                "a wildcard needs a DNS record: choose the provider that creates it with `pm domain cert dns`, or write the program {}",
                 hook.display()
             )),
         }

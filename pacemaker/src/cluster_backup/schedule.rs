@@ -60,7 +60,7 @@ impl ScheduledBackups {
         let (bucket, cluster, key) = target
             .ok_or_else(|| io::Error::other("the cluster no longer has a bucket for backups"))?;
         let at = pacemaker_client::tls::wall_clock();
-        // Outside the folder of the services' backups, in which `pm service store` looks for unknown ones.
+        // Outside the folder of the services' backups, in which `pm cluster bucket` looks for unknown ones.
         let object = format!(
             "clusters/{cluster}/{}.tar",
             at.to_string().replace(':', "-")

@@ -142,8 +142,8 @@ fn current(api: &Api, application: ApplicationId) -> ApiResult<Deployed> {
         Failure::new(
             StatusCode::CONFLICT,
             "version_state",
-            "The application has no current version.",
-            "The application has no current version to deploy: promote a version, or deploy a new one first.".to_owned(),
+            "The application has no current release.",
+            "The application has no current release to deploy: promote a release, or deploy a new one first.".to_owned(),
         )
     })
 }
@@ -165,7 +165,7 @@ fn check_changed(
             "unchanged",
             "Nothing has changed.",
             format!(
-                "Version {} has the same files and the same manifest.",
+                "Release {} has the same files and the same manifest.",
                 current.number
             ),
         )),
@@ -303,7 +303,7 @@ async fn pin_images(
         && before == spec.image_sources()
         && !before.iter().any(|source| source.is_built())
     {
-        let why = "The current version has no image of which there is a newer one.";
+        let why = "The current release has no image of which there is a newer one.";
         return Err(Failure::new(
             StatusCode::CONFLICT,
             "unchanged",

@@ -204,7 +204,7 @@ pub(super) async fn complete(
     let dropped: Vec<KeptPath> = dropped.collect();
     if !dropped.is_empty() {
         messages.push(format!(
-            "this version no longer keeps {}, and starts with the package's files there. The data stays in the service `{}`: `pm keep` with the same paths brings it back",
+            "this release no longer keeps {}, and starts with the package's files there. The data stays in the service `{}`: `pm keep` with the same paths brings it back",
             keep::in_words(&dropped),
             keep::SERVICE
         ));
@@ -235,7 +235,7 @@ async fn suggest(
         let kept = spec.keep_also(new);
         kept.map_err(|error| refusal(&error.to_string()))?;
         format!(
-            "keeping {paths} from now on, so later versions do not replace the files there: {}",
+            "keeping {paths} from now on, so later releases do not replace the files there: {}",
             keep::COST
         )
     })

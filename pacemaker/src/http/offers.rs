@@ -136,7 +136,7 @@ async fn check(api: Arc<Api>, call: Call<PluginName>) -> ApiResult<OfferChecked>
 fn find(api: &Api, name: &PluginName) -> ApiResult<Offer> {
     let offer = api.replica.read(|state| state.offers().get(name).cloned());
     offer.ok_or_else(|| {
-        let why = format!("There is no offer `{name}`; `pm offer list` lists all offers.");
+        let why = format!("There is no offer `{name}`; `pm service offer list` lists all offers.");
         Failure::not_found("offer_not_found", why)
     })
 }

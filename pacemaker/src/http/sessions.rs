@@ -275,7 +275,7 @@ async fn log_out(api: Arc<Api>, call: Call) -> ApiResult<()> {
             StatusCode::CONFLICT,
             "no_session",
             "This token is not a login.",
-            "This token is not a login; revoke it with `pm token revoke`.",
+            "This token is not a login; revoke it with `pm user token revoke`.",
         ));
     };
     if let Some(session) = user.holder.token {

@@ -49,8 +49,13 @@ async fn list(
                 Value::Plain(text) => Some(text.clone()),
                 Value::Secret(_) => None,
             },
+            source: None,
         });
-        Some(views.collect())
+        let mut views: Vec<_> = views.collect();
+        if call.query.inherited == Some(true) {
+            views.extend(inherited(state, application));
+        }
+        Some(views)
     });
     view.ok_or_else(|| {
         let text = format!("There is no application {}, or no such release.", call.path);
@@ -59,21 +64,55 @@ async fn list(
 }
 
 async fn of_manifest(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<SettingView>> {
-    let views = api.replica.read(|state| {
-        let version = state.applications().get(&call.path)?.current_or_newest();
-        let types = version.into_iter().flat_map(|one| &one.spec.instance_types);
-        let views = types.flat_map(|spec| {
-            spec.env.iter().filter_map(|(name, value)| {
-                Some(SettingView {
-                    name: name.parse().ok()?,
-                    instance_type: Some(spec.name.clone()),
-                    value: (!names_a_secret(name)).then(|| value.clone()),
-                })
-            })
-        });
-        Some(views.collect())
-    });
+    let views = api
+        .replica
+        .read(|state| Some(type_variables(state, state.applications().get(&call.path)?)));
     views.ok_or_else(|| no_place(None, Some(call.path)))
+}
+
+/// The variables of the current release that are not settings. Those of services count as secrets.
+fn inherited(state: &State, application: &Application) -> Vec<SettingView> {
+    let services = state.service_variables(application, application.current_or_newest());
+    let mut views = type_variables(state, application);
+    views.retain(|view| !services.contains_key(view.name.as_str()));
+    views.extend(services.iter().filter_map(|(name, service)| {
+        Some(SettingView {
+            name: name.parse().ok()?,
+            instance_type: None,
+            value: None,
+            source: Some(format!("service {service}")),
+        })
+    }));
+    views
+}
+
+/// The variables of each instance type. A deployment merges those of the workspace into the manifest's.
+fn type_variables(state: &State, application: &Application) -> Vec<SettingView> {
+    let workspaces = state.workspaces();
+    let workspace = workspaces
+        .iter()
+        .find(|one| one.id == application.workspace);
+    let source = |name: &str| {
+        let mut names = workspace.iter().flat_map(|one| one.variables.keys());
+        if names.any(|one| one.as_str() == name) {
+            "workspace"
+        } else {
+            "manifest"
+        }
+    };
+    let version = application.current_or_newest();
+    let types = version.into_iter().flat_map(|one| &one.spec.instance_types);
+    let views = types.flat_map(|spec| {
+        spec.env.iter().filter_map(|(name, value)| {
+            Some(SettingView {
+                name: name.parse().ok()?,
+                instance_type: Some(spec.name.clone()),
+                value: (!names_a_secret(name)).then(|| value.clone()),
+                source: Some(source(name).to_owned()),
+            })
+        })
+    });
+    views.collect()
 }
 
 async fn change(

@@ -154,7 +154,7 @@ async fn revoke(api: Arc<Api>, call: Call<TokenId>) -> ApiResult<()> {
         if !is_known() {
             return Err(Failure::not_found(
                 "token_not_found",
-                format!("There is no token {id}; `pm token list` lists yours."),
+                format!("There is no token {id}; `pm user token list` lists yours."),
             ));
         }
     }

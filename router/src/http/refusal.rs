@@ -251,7 +251,7 @@ impl Refusal {
                  developers how to restore it."
             }
             Self::HoldExpired => {
-                "The application is switching to another version, which took too long."
+                "The application is switching to another release, which took too long."
             }
             Self::BackendRefused => "The application did not accept a connection.",
             Self::BackendUnreachable => "The machine of the application does not answer.",

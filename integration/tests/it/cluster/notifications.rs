@@ -36,7 +36,7 @@ async fn the_next_leader_sends_each_message_once_and_reports_the_dead_machine() 
     std::fs::remove_file(receivers.closed())?;
 
     receivers
-        .wait_for("/all", "shop: the deployment of version 2 failed")
+        .wait_for("/all", "shop: the deployment of release 2 failed")
         .await?;
     let dead = format!("There is a problem with node {} ", cluster.node(leader)?);
     let message = receivers.wait_for("/all", &dead).await?.body;

@@ -8,7 +8,7 @@ use super::{places, servers};
 
 const SERVING: &str = "heart,router";
 
-/// Checks `pm what-if` while machine 2 has all instances, and machine 1 is the only pacemaker.
+/// Checks `pm cluster what-if` while machine 2 has all instances, and machine 1 is the only pacemaker.
 async fn explains_the_losses(cluster: &NamespaceCluster) -> Result<()> {
     let said = cluster
         .pm(&["what-if", "lose", "machine-2"])

@@ -151,7 +151,7 @@ async fn clone(one: &Counter<'_>) -> Result<()> {
         .await
         .context(twin.name.clone())?;
     one.servers
-        .run(&format!("pm delete {} --yes --no-backup", twin.name))
+        .run(&format!("pm app delete {} --yes --no-backup", twin.name))
         .await
         .map(drop)
 }
@@ -281,7 +281,7 @@ async fn lose_all(servers: &Servers, all: &[Counter<'_>]) -> Result<()> {
     let buckets = servers.directory().join("buckets");
     fs::create_dir_all(buckets.join("backups"))?;
     let bucket = serve_at(&buckets, servers.network.observer()).await?;
-    servers.run(&format!("echo \"{SECRET}\" | pm service store s3://backups/cluster --endpoint http://{bucket} --access-key {ACCESS_KEY}")).await?;
+    servers.run(&format!("echo \"{SECRET}\" | pm cluster bucket s3://backups/cluster --endpoint http://{bucket} --access-key {ACCESS_KEY}")).await?;
     let made = servers.run("pm cluster backup cluster.tar").await?;
     ensure!(!made.contains("lacks"), "{made}");
     each(all, write_to_archive).await?;

@@ -38,7 +38,7 @@ await tell(modules, pictures, async (open) => {
   await page.getByLabel("Token or password").fill(process.env.FORGE_PASSWORD);
   await press(page, "Deploy");
   // The page follows the deployment without a click.
-  await page.getByRole("heading", { name: "Deployment of version 1" }).waitFor();
+  await page.getByRole("heading", { name: "Deployment of release 1" }).waitFor();
   await page.locator("#job .state", { hasText: "done" }).waitFor();
   await page.getByRole("link", { name: "shop", exact: true }).click();
   await page.locator("#head .state", { hasText: "Running" }).waitFor();
@@ -55,7 +55,7 @@ await tell(modules, pictures, async (open) => {
   await page.locator(".state.bad", { hasText: "Deployment failed" }).waitFor();
   await page.getByRole("link", { name: "shop" }).click();
   await page.locator("#trouble .log", { hasText: "there is no till" }).waitFor();
-  await press(page, "Keep version 1 running");
+  await press(page, "Keep release 1 running");
   await page.locator("#trouble .trouble").waitFor({ state: "hidden" });
   await page.getByRole("link", { name: "Logs" }).click();
   await page.locator(".log", { hasText: "there is no till" }).waitFor();

@@ -21,7 +21,7 @@ await tell(modules, pictures, async (open) => {
   await page.locator("#graphs path").first().waitFor({ state: "attached" });
   await take("failure");
 
-  await press(page, "Keep version 1 running");
+  await press(page, "Keep release 1 running");
   await page.setViewportSize({ width: 1180, height: 1020 });
   await take("application");
   await press(page, "Sign out");

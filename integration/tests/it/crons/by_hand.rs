@@ -107,7 +107,7 @@ async fn what_is_not_there_is_refused(dev: &DevProcess) -> Result<()> {
     let said = dev.pm(&["cron", "run", "idle", "clean"]).await?.failure()?;
     ensure!(said.stderr.contains("next:"), "{}", said.stderr);
     let said = dev.pm(&["cron", "list", "idle"]).await?.success()?.stdout;
-    ensure!(said.contains("pm version promote idle"), "{said}");
+    ensure!(said.contains("pm release promote idle"), "{said}");
     ensure!(idle.calls()?.is_empty(), "{:?}", idle.calls());
     Ok(())
 }

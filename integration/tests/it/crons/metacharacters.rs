@@ -84,7 +84,7 @@ fn place(path: &str) -> Option<(usize, &str)> {
     Some((index.parse().ok()?, field))
 }
 
-/// What `pm validate` takes exception to, by the number of the cron; each at the field that is hostile.
+/// What `pm app validate` takes exception to, by the number of the cron; each at the field that is hostile.
 async fn refused(dev: &DevProcess, crons: &[(&'static str, Value)]) -> Result<BTreeSet<usize>> {
     let mut receiver = Receiver::new(CHORES)?;
     for (_, cron) in crons {

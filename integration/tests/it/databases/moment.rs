@@ -80,9 +80,9 @@ async fn mapped_files_of_an_instance_and_of_a_command_are_of_one_moment() -> Res
             "{writer}: {first}, {second}"
         );
     }
-    let advice = shell(&dev, "pm what-if lose 1; pm cluster status").await?;
+    let advice = shell(&dev, "pm cluster what-if lose 1; pm cluster status").await?;
     ensure!(
-        advice.contains("pm service store") && advice.contains("All is well"),
+        advice.contains("pm cluster bucket") && advice.contains("All is well"),
         "{advice}"
     );
     dev.passed();

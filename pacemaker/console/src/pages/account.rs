@@ -25,7 +25,7 @@ use crate::labels::{filled, time};
 use crate::page::{FormResponse, Page, Section, ask, form, go, page};
 use crate::{Console, session};
 
-/// The start of a token, as in `pm token create`, by which scanners recognize one that has leaked.
+/// The start of a token, as in `pm user token create`, by which scanners recognize one that has leaked.
 const TOKEN_PREFIX: &str = "pm_";
 
 /// The part of the manual about the account.

@@ -236,7 +236,7 @@ fn table(rows: &[ApplicationRow<'_>], sort: SortColumn, silent: &[NodeId]) -> Ma
             thead { tr {
                 (header(SortColumn::Name, "Application")) (header(SortColumn::State, "State"))
                 (header(SortColumn::Requests, "Requests")) (header(SortColumn::Memory, "Memory"))
-                (header(SortColumn::Deployed, "Current version"))
+                (header(SortColumn::Deployed, "Current release"))
             } }
             tbody { @for row in rows {
                 @let (view, (tone, words)) = (row.view, &row.standing);

@@ -193,7 +193,7 @@ pub(super) fn unsafe_way(headers: &HeaderMap) -> Option<Page> {
         p { "Others on the network could read your password, so you cannot sign in here." }
         p { a .button .main href={ "https://" (host) "/" } { "Go to https://" (host) "/" } }
         p .hint { "If that address does not work, an administrator has to give the routers an HTTPS port and certificates ("
-            code { "pm cert authority" } ")." }
+            code { "pm domain cert authority" } ")." }
     });
     Some(page)
 }

@@ -205,12 +205,12 @@ pub(super) fn title(job: &Job, application: Option<&ApplicationView>) -> String 
     }
     let version = job.version_number;
     match job.kind {
-        JobKind::Deploy => format!("Deployment of version {version}"),
-        JobKind::Promote => format!("Switch to version {version}"),
-        JobKind::Rollback => format!("Rollback to version {version}"),
-        JobKind::Start => format!("Start of version {version}"),
-        JobKind::Stop => format!("Shutdown of version {version}"),
-        JobKind::Deregister => format!("Removal of version {version}"),
+        JobKind::Deploy => format!("Deployment of release {version}"),
+        JobKind::Promote => format!("Switch to release {version}"),
+        JobKind::Rollback => format!("Rollback to release {version}"),
+        JobKind::Start => format!("Start of release {version}"),
+        JobKind::Stop => format!("Shutdown of release {version}"),
+        JobKind::Deregister => format!("Removal of release {version}"),
         JobKind::Delete => "Deletion".to_owned(),
         JobKind::Run => "One-off command".to_owned(),
         JobKind::Backup => "Backup".to_owned(),

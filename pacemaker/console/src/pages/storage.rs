@@ -121,7 +121,7 @@ fn disk(node: &NodeDisk) -> Markup {
                 table .rows {
                     thead { tr {
                         th { "Application" } th { "Total" }
-                        @for name in ["Data", "Backups", "Versions", "Logs", "Build cache"] { th .wide { (name) } }
+                        @for name in ["Data", "Backups", "Releases", "Logs", "Build cache"] { th .wide { (name) } }
                     } }
                     tbody { @for one in &node.applications { tr {
                         th scope="row" { (one.name) " " span .hint { (one.workspace) } }

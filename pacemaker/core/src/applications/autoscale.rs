@@ -81,7 +81,7 @@ impl LogCommand for Autoscale {
         check_idle(application)?;
         if application.current != Some(self.version) {
             return Err(stale(format!(
-                "version {} is no longer current",
+                "release {} is no longer current",
                 self.version
             )));
         }

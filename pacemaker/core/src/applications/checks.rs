@@ -111,7 +111,7 @@ pub(crate) fn check_not_current(
         return Err(version_state(
             application,
             version,
-            &format!("is current and cannot be {what}: promote another version first"),
+            &format!("is current and cannot be {what}: promote another release first"),
         ));
     }
     Ok(())
@@ -121,7 +121,7 @@ pub(crate) fn version_state(application: &Application, version: &Version, what: 
     reject(
         RejectionCode::VersionState,
         format!(
-            "version {} of `{}` {what}",
+            "release {} of `{}` {what}",
             version.number, application.name
         ),
     )
@@ -136,7 +136,7 @@ pub fn check_spec(spec: &VersionSpec) -> Result<(), Rejection> {
     if count == 0 || count > INSTANCE_TYPES_MAX {
         return Err(reject(
             RejectionCode::LimitExceeded,
-            format!("a version has 1 to {INSTANCE_TYPES_MAX} instance types, not {count}"),
+            format!("a release has 1 to {INSTANCE_TYPES_MAX} instance types, not {count}"),
         ));
     }
     let hostnames = spec
@@ -147,14 +147,14 @@ pub fn check_spec(spec: &VersionSpec) -> Result<(), Rejection> {
     if hostnames > HOSTNAMES_PER_VERSION_MAX {
         return Err(reject(
             RejectionCode::LimitExceeded,
-            format!("a version has at most {HOSTNAMES_PER_VERSION_MAX} hostnames, not {hostnames}"),
+            format!("a release has at most {HOSTNAMES_PER_VERSION_MAX} hostnames, not {hostnames}"),
         ));
     }
     let crons = crons_of(spec);
     if crons > CRONS_PER_VERSION_MAX {
         return Err(reject(
             RejectionCode::LimitExceeded,
-            format!("a version has at most {CRONS_PER_VERSION_MAX} crons, not {crons}"),
+            format!("a release has at most {CRONS_PER_VERSION_MAX} crons, not {crons}"),
         ));
     }
     let mut names = BTreeSet::new();
@@ -163,7 +163,7 @@ pub fn check_spec(spec: &VersionSpec) -> Result<(), Rejection> {
             return Err(reject(
                 RejectionCode::Invalid,
                 format!(
-                    "the version has two instance types named `{}`",
+                    "the release has two instance types named `{}`",
                     instance_type.name
                 ),
             ));
@@ -237,7 +237,7 @@ pub(crate) fn check_room(application: &Application) -> Result<(), Rejection> {
     Err(reject(
         RejectionCode::LimitExceeded,
         format!(
-            "application `{}` has {VERSIONS_PER_APPLICATION_MAX} versions that are current or have instances, which is the limit: stop and deregister some",
+            "application `{}` has {VERSIONS_PER_APPLICATION_MAX} releases that are current or have instances, which is the limit: stop and deregister some",
             application.name
         ),
     ))

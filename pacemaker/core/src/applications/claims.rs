@@ -42,7 +42,7 @@ pub(crate) fn check_claims(
         if !claimed.insert(name.clone()) {
             return Err(reject(
                 RejectionCode::Invalid,
-                format!("two instance types of the version claim the hostname `{name}`"),
+                format!("two instance types of the release claim the hostname `{name}`"),
             ));
         }
     }

@@ -93,7 +93,7 @@ impl State {
     pub(crate) fn expiry_in_words(&self, application: &Application) -> Option<String> {
         let (time, typed) = (application.expires?, self.typed(application.id));
         Some(format!(
-            "it will be deleted at {time}, because its workspace lets applications expire: `pm restart {typed}` renews it, and `pm publish {typed} --to WORKSPACE` takes it to another one"
+            "it will be deleted at {time}, because its workspace lets applications expire: `pm restart {typed}` renews it, and `pm app publish {typed} --to WORKSPACE` takes it to another one"
         ))
     }
 }

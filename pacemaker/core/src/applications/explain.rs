@@ -49,7 +49,7 @@ impl State {
             {
                 let number = version.number;
                 lines.push(format!(
-                    "version {number} kept crashing, so the previous version became current again: {reason}"
+                    "release {number} kept crashing, so the previous release became current again: {reason}"
                 ));
             }
             if version.goal != VersionGoal::Absent || !version.instances.is_empty() {
@@ -73,7 +73,7 @@ impl State {
             .current
             .and_then(|number| application.versions.get(&number))
         else {
-            return "no version is current, so its hostnames do not work".to_owned();
+            return "no release is current, so its hostnames do not work".to_owned();
         };
         let wanted: u64 = version
             .quantities
@@ -85,7 +85,7 @@ impl State {
             .filter(|instance| instance.assigned && instance.seen.state == InstanceState::Running)
             .count();
         format!(
-            "version {} is current, and {running} of {wanted} instances are running",
+            "release {} is current, and {running} of {wanted} instances are running",
             version.number
         )
     }
@@ -111,7 +111,7 @@ impl State {
             VersionGoal::Registered => "its instances should be stopped and kept",
             VersionGoal::Running => "its instances should run",
         };
-        let mut lines = vec![format!("version {number} {role}; {goal}")];
+        let mut lines = vec![format!("release {number} {role}; {goal}")];
         for spec in &version.spec.instance_types {
             lines.extend(self.type_lines(application, version, spec, sightings));
         }
@@ -131,11 +131,11 @@ impl State {
         let name = &spec.name;
         if spec.exclusive && application.exclusive_owner != Some(version.number) {
             return Some(format!(
-                "`{name}` is exclusive: it runs only while its version is current"
+                "`{name}` is exclusive: it runs only while its release is current"
             ));
         }
         self.is_relieved(application, version, spec).then(|| {
-            format!("`{name}` is standalone: it does not run while its version is only kept warm or has a weight")
+            format!("`{name}` is standalone: it does not run while its release is only kept warm or has a weight")
         })
     }
 
@@ -204,7 +204,7 @@ impl State {
             let verb = match newest.state {
                 VersionState::New => "deploy again",
                 VersionState::Prepared | VersionState::Ready | VersionState::Running => {
-                    "promote a version, or deploy again"
+                    "promote a release, or deploy again"
                 }
             };
             return Some(format!("to do: {verb}"));

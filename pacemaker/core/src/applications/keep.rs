@@ -170,7 +170,7 @@ impl Application {
         };
         let kept = current.spec.clone().keep_also(&version.spec.keep);
         kept.map_err(|error| {
-            let why = format!("could not carry over the files of the current version: {error}");
+            let why = format!("could not carry over the files of the current release: {error}");
             reject(RejectionCode::Invalid, why)
         })
     }
@@ -205,7 +205,7 @@ impl State {
             return Ok(());
         };
         let why = format!(
-            "the kept paths would be on {}, so the files that `{}` has written on {} would be lost: copy them with `pm exec`, scale the application to 0, and try again",
+            "the kept paths would be on {}, so the files that `{}` has written on {} would be lost: copy them with `pm app exec`, scale the application to 0, and try again",
             self.node_in_words(node),
             application.name,
             self.node_in_words(*other),

@@ -48,7 +48,7 @@ impl LogCommand for DropVersions {
             "deregistered"
         };
         let numbers: Vec<String> = self.versions.iter().map(ToString::to_string).collect();
-        let text = format!("{verb} version {} to free disk space", numbers.join(", "));
+        let text = format!("{verb} release {} to free disk space", numbers.join(", "));
         Some(AuditNote::application(self.application, text))
     }
 

@@ -49,7 +49,7 @@ impl LogCommand for Restart {
             return Err(reject(
                 RejectionCode::VersionState,
                 format!(
-                    "application `{}` has no current version to restart: promote one, or deploy",
+                    "application `{}` has no current release to restart: promote one, or deploy",
                     application.name
                 ),
             ));

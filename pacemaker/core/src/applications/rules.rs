@@ -77,7 +77,7 @@ impl ApplicationRules {
                 self.access.passwords.insert(user, password);
             }
             RuleChange::Password { user, .. } => {
-                let why = "this user has no password: `pm access show` lists the users";
+                let why = "this user has no password: `pm route access show` lists the users";
                 self.access
                     .passwords
                     .remove(&user)
@@ -200,7 +200,7 @@ impl State {
     pub(super) fn routing_in_words(&self, application: &Application) -> Vec<String> {
         let maintenance = application.rules.maintenance.iter().map(|_| {
             format!(
-                "maintenance is on: `pm maintenance off {}` ends it",
+                "maintenance is on: `pm route maintenance off {}` ends it",
                 self.typed(application.id)
             )
         });

@@ -64,7 +64,7 @@ impl LogCommand for Scale {
             return Err(reject(
                 RejectionCode::VersionState,
                 format!(
-                    "application `{}` has no current version to scale: promote one",
+                    "application `{}` has no current release to scale: promote one",
                     application.name
                 ),
             ));
@@ -80,7 +80,7 @@ impl LogCommand for Scale {
                 return Err(reject(
                     RejectionCode::InstanceTypeNotFound,
                     format!(
-                        "version {number} of `{}` has no instance type `{name}`; it has {}",
+                        "release {number} of `{}` has no instance type `{name}`; it has {}",
                         application.name,
                         known.join(", ")
                     ),

@@ -73,7 +73,7 @@ impl LogCommand for Rollback {
             return Err(reject(
                 RejectionCode::NothingToRollBack,
                 format!(
-                    "application `{}` has no earlier version to roll back to: deploy or promote one",
+                    "application `{}` has no earlier release to roll back to: deploy or promote one",
                     application.name
                 ),
             ));
@@ -98,7 +98,7 @@ impl LogCommand for StartVersion {
     fn audit(&self, _state: &State) -> Option<AuditNote> {
         Some(AuditNote::application(
             self.0.application,
-            format!("started version {}", self.0.version),
+            format!("started release {}", self.0.version),
         ))
     }
 
@@ -137,7 +137,7 @@ impl LogCommand for StopVersion {
     fn audit(&self, _state: &State) -> Option<AuditNote> {
         Some(AuditNote::application(
             self.0.application,
-            format!("stopped version {}", self.0.version),
+            format!("stopped release {}", self.0.version),
         ))
     }
 
@@ -169,7 +169,7 @@ impl LogCommand for PromoteVersion {
         let before = state.current_in_words(application);
         Some(AuditNote::application(
             application,
-            format!("made version {version} current{before}"),
+            format!("made release {version} current{before}"),
         ))
     }
 
@@ -190,7 +190,7 @@ impl LogCommand for DeregisterVersion {
     fn audit(&self, _state: &State) -> Option<AuditNote> {
         Some(AuditNote::application(
             self.0.application,
-            format!("deregistered version {}", self.0.version),
+            format!("deregistered release {}", self.0.version),
         ))
     }
 
@@ -256,7 +256,7 @@ impl Transition<'_> {
             return Err(reject(
                 RejectionCode::VersionNotFound,
                 format!(
-                    "application `{}` has no version {}",
+                    "application `{}` has no release {}",
                     application.name, target.version
                 ),
             ));
@@ -291,7 +291,7 @@ impl State {
         let application = self.applications.get(&application);
         let current = application.and_then(|application| application.current);
         current.map_or_else(String::new, |current| {
-            format!("; version {current} was current")
+            format!("; release {current} was current")
         })
     }
 }

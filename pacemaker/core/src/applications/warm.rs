@@ -52,7 +52,7 @@ impl Transition<'_> {
             return Err(stale(format!("there is no application {id}")));
         };
         if application.warm != Some(expected) || self.state.is_busy_with(application, version) {
-            return Err(stale(format!("version {version} is not warm until then")));
+            return Err(stale(format!("release {version} is not warm until then")));
         }
         self.cool(id);
         self.deregister_old_versions(id);

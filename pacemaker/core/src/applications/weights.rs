@@ -40,7 +40,7 @@ impl LogCommand for WeighVersion {
 
     fn audit(&self, _state: &State) -> Option<AuditNote> {
         let text = format!(
-            "gave release r{} a weight of {}%",
+            "gave release {} a weight of {}%",
             self.target.version, self.percent
         );
         Some(AuditNote::application(self.target.application, text))
@@ -128,7 +128,7 @@ impl LogCommand for FailTrial {
         Some(AuditNote::application(
             self.application,
             format!(
-                "rolled back release r{}, which had a weight",
+                "rolled back release {}, which had a weight",
                 self.trial.version
             ),
         ))
@@ -229,7 +229,7 @@ impl State {
     pub(crate) fn trial_in_words(&self, application: &Application) -> Option<String> {
         if let Some(FailedTrial { trial, reason, .. }) = &application.rules.failed_trial {
             return Some(format!(
-                "release r{} had {}% of the visitors, and was rolled back: {reason}",
+                "release {} had {}% of the visitors, and was rolled back: {reason}",
                 trial.version, trial.percent
             ));
         }
@@ -241,7 +241,7 @@ impl State {
         ) = application.running_trial()?;
         let typed = self.typed(application.id);
         Some(format!(
-            "release r{version} gets {percent}% of the visitors: `pm release promote {typed} r{version}` gives it all, `pm rollback {typed}` none"
+            "release {version} gets {percent}% of the visitors: `pm release promote {typed} r{version}` gives it all, `pm rollback {typed}` none"
         ))
     }
 }

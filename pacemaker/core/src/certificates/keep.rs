@@ -134,7 +134,7 @@ impl LogCommand for RemoveCertificate {
             .retain(|_, one| !one.names.contains(&self.name) || is_later(one));
         if certificates.known.len() == before {
             let why = format!(
-                "there is no certificate for `{}`: `pm cert list` shows them",
+                "there is no certificate for `{}`: `pm domain cert list` shows them",
                 self.name
             );
             return Err(reject(RejectionCode::Invalid, why));

@@ -79,9 +79,9 @@ impl State {
                 .filter_map(|name| self.certificates.failures.get(*name));
             let next = match (failures.next(), known.origin) {
                 (Some(failure), _) => format!("there is no new one: {}", failure.why),
-                (None, Origin::Administrator) => "`pm cert add` adds a new one".to_owned(),
+                (None, Origin::Administrator) => "`pm domain cert add` adds a new one".to_owned(),
                 (None, Origin::Authority) => {
-                    "`pm cert authority` chooses who signs the next one".to_owned()
+                    "`pm domain cert authority` chooses who signs the next one".to_owned()
                 }
             };
             format!(
@@ -132,7 +132,7 @@ impl State {
             source: DomainSource::Added,
             certified_until: None,
             failure: Some(format!(
-                "no instance type answers: version {} has no type `{wanted}`",
+                "no instance type answers: release {} has no type `{wanted}`",
                 version.number
             )),
             is_unanswered: true,

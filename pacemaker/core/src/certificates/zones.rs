@@ -38,7 +38,7 @@ impl LogCommand for SetDnsZone {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let (name, certificates) = (self.name.as_str(), &mut change.state.certificates);
         let Some(zone) = &self.zone else {
-            let why = format!("`{name}` has no DNS provider: `pm cert dns` lists the zones");
+            let why = format!("`{name}` has no DNS provider: `pm domain cert dns` lists the zones");
             let removed = certificates.zones.remove(name).map(|_| Outcome::Done);
             return removed.ok_or_else(|| reject(RejectionCode::Invalid, why));
         };

@@ -47,7 +47,7 @@ impl LogCommand for OrderClusterBackup {
         let order = change.index().0;
         if change.state.buckets.current.is_none() {
             return refuse(
-                "the cluster has no bucket for backups: choose one with `pm service store`",
+                "the cluster has no bucket for backups: choose one with `pm cluster bucket`",
             );
         }
         if self.every.is_some_and(|every| every < INTERVAL_MIN) {

@@ -177,7 +177,7 @@ impl State {
         let workspace = self.workspaces.get(&application.workspace);
         workspace.filter(|one| one.policy.forbids_domains).map_or(Ok(()), |workspace| {
             let why = format!(
-                "workspace `{}` allows no custom domains: `pm publish {} --to WORKSPACE` takes the application to another one",
+                "workspace `{}` allows no custom domains: `pm app publish {} --to WORKSPACE` takes the application to another one",
                 workspace.stub,
                 self.typed(application.id)
             );

@@ -62,7 +62,7 @@ impl State {
             // A new application has no ID before this.
             change.place = Scope::Application(*application);
             change.application = Some(deploy.spec.application.to_string());
-            let deployed = format!("deployed version {version}");
+            let deployed = format!("deployed release {version}");
             change.text = change.text.replacen("deployed", &deployed, 1);
         }
         if self.protocol >= ProtocolVersion::THIRD

@@ -153,7 +153,7 @@ impl RemoveCron {
 fn current(application: &Application) -> Result<&Version, Rejection> {
     application.current_version().ok_or_else(|| {
         let name = &application.name;
-        let why = format!("`{name}` has no current version: deploy or promote one first");
+        let why = format!("`{name}` has no current release: deploy or promote one first");
         reject(RejectionCode::VersionState, why)
     })
 }

@@ -205,7 +205,7 @@ impl Transition<'_> {
             SkipReason::Overlap => {
                 "not run: the run before it was still going on, or its lost request may have been"
             }
-            SkipReason::NoCurrentVersion => "not run: no version was current",
+            SkipReason::NoCurrentVersion => "not run: no release was current",
         };
         self.pass(at, slot, slot.scheduled)?;
         self.note_slots(slot, slot.scheduled, 1, (RunPhase::Skipped(reason), words));

@@ -26,7 +26,7 @@ impl State {
                 && application.crons_version != application.current
             {
                 broken.push(format!(
-                    "application {} fires the crons of another version",
+                    "application {} fires the crons of another release",
                     application.id
                 ));
             }
@@ -127,7 +127,7 @@ impl State {
         let is_wanted =
             version.is_some_and(|version| cron_spec(application, version, key).is_some());
         if is_wanted != record.policy.is_some() {
-            broken.push("differs from its version".to_owned());
+            broken.push("differs from its release".to_owned());
         }
         broken
     }

@@ -48,7 +48,7 @@ impl LogCommand for StartCronRun {
             return Err(reject(
                 RejectionCode::VersionState,
                 format!(
-                    "application `{}` has no current version, so `{cron}` cannot run: promote a version",
+                    "application `{}` has no current release, so `{cron}` cannot run: promote a release",
                     application.name
                 ),
             ));
@@ -196,7 +196,7 @@ fn unknown(application: &Application, cron: &CronKey) -> Rejection {
     reject(
         RejectionCode::CronNotFound,
         format!(
-            "the current version of `{}` has no cron `{cron}`; it has {known}",
+            "the current release of `{}` has no cron `{cron}`; it has {known}",
             application.name
         ),
     )

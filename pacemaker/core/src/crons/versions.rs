@@ -50,7 +50,7 @@ impl Transition<'_> {
             .filter(|key| !wanted.contains_key(*key))
             .cloned()
             .collect();
-        let why = format!("version {number}, which became current, has no such cron");
+        let why = format!("release {number}, which became current, has no such cron");
         for key in &gone {
             self.leave_cron(id, key, &why);
         }
@@ -90,7 +90,7 @@ impl Transition<'_> {
         };
         let over: Vec<RunId> = allowed.filter_map(is_over).collect();
         for run in over {
-            let why = format!("version {version}, which became current, allows fewer retries");
+            let why = format!("release {version}, which became current, allows fewer retries");
             self.end_without_attempt(run, &why);
         }
     }

@@ -23,7 +23,7 @@ impl State {
         let application = self.applications.get(&instance.application)?;
         Some(Explanation {
             subject: format!(
-                "instance {} of type `{}` of version {} of `{}`",
+                "instance {} of type `{}` of release {} of `{}`",
                 instance.id, instance.instance_type, instance.version, application.name
             ),
             summary: self.instance_sentence(instance),
@@ -103,7 +103,7 @@ impl State {
             && !self.may_start(instance)
         {
             lines.push(
-                "its type is exclusive: it starts when the other version's has stopped".to_owned(),
+                "its type is exclusive: it starts when the other release's has stopped".to_owned(),
             );
         }
         lines

@@ -64,7 +64,7 @@ impl State {
             (version.number == instance.version).then_some((instance, application, version, spec))
         };
         let (instance, application, version, spec) =
-            found().ok_or_else(|| refuse("it is not an instance of a current version"))?;
+            found().ok_or_else(|| refuse("it is not an instance of a current release"))?;
         if let Some(job) = application.job {
             return Err(refuse(&format!(
                 "job {job} of its application is still running"

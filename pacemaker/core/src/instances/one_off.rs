@@ -226,7 +226,7 @@ fn on_system_of_node(mut version: Version) -> Version {
 fn to_run_in(application: &Application) -> Result<&Version, Rejection> {
     application.current_version().ok_or_else(|| {
         let why = format!(
-            "application `{}` has no current version, so no command can run in it: deploy a version",
+            "application `{}` has no current release, so no command can run in it: deploy a release",
             application.name
         );
         reject(RejectionCode::VersionState, why)

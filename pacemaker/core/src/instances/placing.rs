@@ -27,7 +27,7 @@ impl Transition<'_> {
         };
         let Some(mut placing) = placing.filter(|placing| placing.missing > 0) else {
             return Err(stale(format!(
-                "version {number} of application {id} needs no more instances of `{instance_type}`"
+                "release {number} of application {id} needs no more instances of `{instance_type}`"
             )));
         };
         let goal = self

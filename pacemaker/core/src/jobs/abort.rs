@@ -64,7 +64,7 @@ impl LogCommand for AbortJob {
             | JobKind::Run => {}
             JobKind::Stop | JobKind::Deregister => {
                 return cannot(format!(
-                    "job {id} stops processes and cannot be undone: start the version again when the job has ended"
+                    "job {id} stops processes and cannot be undone: start the release again when the job has ended"
                 ));
             }
             JobKind::Delete if record.step() == Some(FINAL_BACKUP_STEP) => {
@@ -80,7 +80,7 @@ impl LogCommand for AbortJob {
         }
         if application.current == Some(job.version_number) {
             return cannot(format!(
-                "version {} is already current: roll back instead of aborting job {id}",
+                "release {} is already current: roll back instead of aborting job {id}",
                 job.version_number
             ));
         }

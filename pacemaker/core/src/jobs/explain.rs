@@ -36,7 +36,7 @@ impl State {
         }
         Some(Explanation {
             subject: format!(
-                "job {} ({} of version {} of {name})",
+                "job {} ({} of release {} of {name})",
                 job.id,
                 kind_in_words(job.kind),
                 job.version_number
@@ -56,7 +56,7 @@ impl State {
             return Vec::new();
         };
         let mut lines = vec![format!(
-            "the last job, {} ({} of version {}), failed at the step `{}`: {}",
+            "the last job, {} ({} of release {}), failed at the step `{}`: {}",
             record.job.id,
             kind_in_words(record.job.kind),
             record.job.version_number,
@@ -87,7 +87,7 @@ impl State {
     pub(crate) fn job_sentence(&self, record: &JobRecord) -> String {
         let job = &record.job;
         let what = format!(
-            "job {} ({} of version {})",
+            "job {} ({} of release {})",
             job.id,
             kind_in_words(job.kind),
             job.version_number

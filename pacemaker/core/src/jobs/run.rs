@@ -95,7 +95,7 @@ impl LogCommand for StartRun {
         if !is_there {
             return Err(reject(
                 RejectionCode::NotOffered,
-                "the chosen version or node has just been removed: run the command again",
+                "the chosen release or node has just been removed: run the command again",
             ));
         }
         let outcome = change.add_job(JobKind::Run, self.target, &[StepName::Run]);
@@ -112,7 +112,7 @@ pub(crate) fn plan_runs(new_plan: &PlanBuilder<'_>, application: &Application) -
         let record = new_plan.state.jobs.get(job)?;
         let node = record.builder?;
         let has_gone = match application.versions.get(&record.job.version_number) {
-            None => Some("its version was removed while it was running"),
+            None => Some("its release was removed while it was running"),
             Some(_) if !can_build(new_plan, node) => Some(LOST),
             Some(_) => None,
         };

@@ -177,13 +177,13 @@ impl State {
         let failure = job.failure.as_ref()?;
         let current = self.applications.get(&job.application)?.current;
         let running = current.map_or_else(String::new, |current| {
-            format!("Version {current} stays current. ")
+            format!("Release {current} stays current. ")
         });
         let text = format!(
             "{}\n{running}`pm job follow {}` shows the whole output.",
             failure.message, job.id
         );
-        let what = format!("the deployment of version {} failed", job.version_number);
+        let what = format!("the deployment of release {} failed", job.version_number);
         let alert = self.alert(job.application, "deployment", &what, &text)?;
         Some(alert.with_output(&failure.output_tail).at(job.finished?))
     }
@@ -205,7 +205,7 @@ impl State {
         let text = format!(
             "{reason}\nVersion {current} is current again. `pm logs {typed}` shows the output."
         );
-        let what = format!("version {} was rolled back automatically", version.number);
+        let what = format!("release {} was rolled back automatically", version.number);
         Some(
             self.alert(application.id, "rollback", &what, &text)?
                 .at(job.finished?),
@@ -216,7 +216,7 @@ impl State {
     fn failed_trial(&self, application: &Application) -> Option<Alert> {
         let failed = application.rules.failed_trial.as_ref()?;
         let what = format!(
-            "release r{} was rolled back automatically",
+            "release {} was rolled back automatically",
             failed.trial.version
         );
         let alert = self.alert(

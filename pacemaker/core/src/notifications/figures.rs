@@ -74,7 +74,7 @@ impl State {
             let why = view.status.last_error.filter(|_| is_notable)?.message;
             let (node, typed) = (self.node_in_words(view.error_node?), self.typed(id));
             let text = format!(
-                "On {node}: {why}.\n`pm log-drain list {typed}` shows what is waiting or lost."
+                "On {node}: {why}.\n`pm app log-drain list {typed}` shows what is waiting or lost."
             );
             let what = format!("the log drain to {} fails", drain.receiver);
             self.alert(id, &format!("log-drain/{}", drain.id), &what, &text)

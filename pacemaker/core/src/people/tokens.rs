@@ -191,7 +191,7 @@ impl LogCommand for RevokeToken {
             return Err(reject(
                 RejectionCode::TokenNotFound,
                 format!(
-                    "there is no token {}: `pm token list` lists them",
+                    "there is no token {}: `pm user token list` lists them",
                     self.token
                 ),
             ));

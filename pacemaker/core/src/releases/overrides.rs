@@ -20,9 +20,24 @@ impl State {
         version: Option<&Version>,
         settings: impl IntoIterator<Item = &'a VariableName>,
     ) -> BTreeMap<VariableName, ServiceName> {
+        let given = self.service_variables(application, version);
+        let overriding = settings.into_iter().filter_map(|setting| {
+            let service = given.get(setting.as_str())?;
+            Some((setting.clone(), (*service).clone()))
+        });
+        overriding.collect()
+    }
+
+    /// The variables that services set, each with its service.
+    #[must_use]
+    pub fn service_variables<'a>(
+        &self,
+        application: &'a Application,
+        version: Option<&'a Version>,
+    ) -> BTreeMap<String, &'a ServiceName> {
         let services = version.map_or(&application.attached, |version| &version.spec.services);
         let types = version.map_or(&[][..], |version| &version.spec.instance_types);
-        let mut given: BTreeMap<&str, &ServiceName> = BTreeMap::new();
+        let mut given: BTreeMap<String, &ServiceName> = BTreeMap::new();
         for service in services {
             let kind = self.kind_of(application.id, service);
             let usual = kind.iter().flat_map(|kind| usual_variables(kind.as_str()));
@@ -30,16 +45,12 @@ impl State {
             for variable in
                 usual.filter(|name| !types.iter().any(|one| one.env.contains_key(*name)))
             {
-                given.entry(variable).or_insert(&service.name);
+                given.entry(variable.to_owned()).or_insert(&service.name);
             }
             let own = service.env.keys();
-            given.extend(own.map(|variable| (variable.as_str(), &service.name)));
+            given.extend(own.map(|variable| (variable.to_string(), &service.name)));
         }
-        let overriding = settings.into_iter().filter_map(|setting| {
-            let service = given.get(setting.as_str())?;
-            Some((setting.clone(), (*service).clone()))
-        });
-        overriding.collect()
+        given
     }
 }
 

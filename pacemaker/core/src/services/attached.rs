@@ -297,7 +297,7 @@ impl State {
             return refuse("already belongs to this application");
         }
         if self.told_of(origin).is_none() {
-            return refuse("is not used by the current version of its application");
+            return refuse("is not used by the current release of its application");
         }
         let mut services = other.services.iter();
         match services.find(|one| one.name == origin.service) {
@@ -366,7 +366,7 @@ impl State {
             return Ok(());
         };
         let why = format!(
-            "another application uses `{}` of `{}`: detach it there first (`pm service detach`), and note that the previous version runs for a while longer",
+            "another application uses `{}` of `{}`: detach it there first (`pm service detach`), and note that the previous release runs for a while longer",
             origin.service, application.name
         );
         Err(reject(RejectionCode::Busy, why).because_of(other.id))

@@ -84,7 +84,7 @@ impl DeleteService {
         };
         if let Some(version) = application.versions.values().find(is_in_use) {
             let why = format!(
-                "version {} of `{}` uses `{}`: deploy a version without it first, or use `pm service detach`. The previous version runs for a while longer",
+                "release {} of `{}` uses `{}`: deploy a release without it first, or use `pm service detach`. The previous release runs for a while longer",
                 version.number, application.name, self.service
             );
             return Err(reject(RejectionCode::Busy, why));

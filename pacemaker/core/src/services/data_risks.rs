@@ -12,7 +12,7 @@ use crate::state::State;
 use crate::text::head;
 
 /// The way to get backups off the machines.
-const USE_A_BUCKET: &str = "`pm service store s3://BUCKET --access-key NAME` keeps backups elsewhere, and `pm cluster backup --every 1d` the cluster's own";
+const USE_A_BUCKET: &str = "`pm cluster bucket s3://BUCKET --access-key NAME` keeps backups elsewhere, and `pm cluster backup --every 1d` the cluster's own";
 
 impl State {
     /// Sentences about the loss of the machine that has a service's data. None if that would cost no data.

@@ -28,7 +28,7 @@ const NIGHT_BEGINS: Span = HOUR;
 const NIGHT_LASTS: Span = Span::seconds(4 * 3_600);
 
 /// The end of the message about a backup that does not fit. Such a backup is not repeated before the next night.
-pub const NO_ROOM: &str = "store backups in a bucket (`pm service store`)";
+pub const NO_ROOM: &str = "store backups in a bucket (`pm cluster bucket`)";
 
 /// The disk space that nightly backups take on each pacemaker, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

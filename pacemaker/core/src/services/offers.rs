@@ -210,7 +210,7 @@ impl State {
             Some(Server { title, package, .. }) => {
                 let offer = match own.is_some_and(|own| own.shared == plugin.as_str()) {
                     true => format!(
-                        "ask an administrator to offer it (`pm offer add {plugin} --host HOST --user USER`), or "
+                        "ask an administrator to offer it (`pm service offer add {plugin} --host HOST --user USER`), or "
                     ),
                     false => String::new(),
                 };
@@ -219,7 +219,7 @@ impl State {
                 )
             }
             None => format!(
-                "choose one of {}. Other servers can run as an image with `public: false`, or an administrator can offer them with a program (`pm offer add --help`)",
+                "choose one of {}. Other servers can run as an image with `public: false`, or an administrator can offer them with a program (`pm service offer add --help`)",
                 names.join(", ")
             ),
         };

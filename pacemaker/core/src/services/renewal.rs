@@ -132,7 +132,7 @@ impl State {
             Err(reject(RejectionCode::Invalid, why))
         };
         let Some(spec) = services.find(|one| one.name == *service) else {
-            return refuse("the current version does not use it");
+            return refuse("the current release does not use it");
         };
         let rotation = application
             .rotations
@@ -288,7 +288,7 @@ fn essence(credentials: &Hidden<Value>) -> Value {
 pub(super) fn current(application: &Application) -> Result<&Version, Rejection> {
     check_idle(application)?;
     application.current_version().ok_or_else(|| {
-        let why = format!("`{}` has no current version: deploy one", application.name);
+        let why = format!("`{}` has no current release: deploy one", application.name);
         reject(RejectionCode::VersionState, why)
     })
 }

@@ -47,7 +47,7 @@ impl State {
                 .get(&instance.application)
                 .and_then(|application| application.versions.get(&instance.version));
             if !version.is_some_and(|version| version.instances.contains(&id)) {
-                broken.push(format!("instance {id} is not on its version's list"));
+                broken.push(format!("instance {id} is not on its release's list"));
             }
             if version.is_none_or(|version| version.package.is_none()) {
                 broken.push(format!("instance {id} has no package"));
@@ -177,7 +177,7 @@ impl State {
             for number in named.into_iter().flatten() {
                 if !application.versions.contains_key(&number) {
                     broken.push(format!(
-                        "application {id} refers to version {number}, which does not exist"
+                        "application {id} refers to release {number}, which does not exist"
                     ));
                 }
             }
@@ -195,13 +195,13 @@ impl State {
                 broken.push(format!("application {id} is switching without a job"));
             }
             if warm.is_some() && warm == application.current {
-                broken.push(format!("application {id} keeps its current version warm"));
+                broken.push(format!("application {id} keeps its current release warm"));
             }
             for (name, versions) in self.exclusive_runners(application) {
                 // Types that have just become exclusive, because they keep a path, are still stopping.
                 if versions.len() > 1 && application.carry_over.stopping.is_empty() {
                     broken.push(format!(
-                        "exclusive type `{name}` of application {id} should run in several versions: {versions:?}"
+                        "exclusive type `{name}` of application {id} should run in several releases: {versions:?}"
                     ));
                 }
             }
@@ -256,7 +256,7 @@ impl State {
             })
             .collect();
         if claims != self.claims {
-            broken.push("the claims differ from those of the kept versions".to_owned());
+            broken.push("the claims differ from those of the kept releases".to_owned());
         }
         broken
     }
@@ -327,7 +327,7 @@ impl State {
         for application in self.applications.values() {
             if application.versions.len() > VERSIONS_PER_APPLICATION_MAX {
                 broken.push(format!(
-                    "application {} keeps too many versions",
+                    "application {} keeps too many releases",
                     application.id
                 ));
             }

@@ -565,7 +565,7 @@ fn unmet(state: &State) -> Option<String> {
                     });
                 if !is_met {
                     return Some(format!(
-                        "{} of version {} wants {wanted} of {goal:?}",
+                        "{} of release {} wants {wanted} of {goal:?}",
                         spec.name, version.number
                     ));
                 }

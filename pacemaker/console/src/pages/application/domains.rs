@@ -82,7 +82,7 @@ fn row(shown: &ApplicationPage, domain: &DomainView) -> Markup {
             }
             td .wide {
                 (domain.instance_type)
-                @if domain.is_unanswered { small { "The current version has no such instance type: requests fail." } }
+                @if domain.is_unanswered { small { "The current release has no such instance type: requests fail." } }
             }
             td .actions { @if shown.may_change() && domain.source != DomainSource::Cluster {
                 (one("check", html! { button .quiet { "Check" } }))

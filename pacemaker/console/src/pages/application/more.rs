@@ -59,7 +59,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
             @if !others.is_empty() {
                 section .card {
                     h2 { "Deploy to another workspace" }
-                    p .hint { "Deploys the current version with the settings of the application in that workspace." }
+                    p .hint { "Deploys the current release with the settings of the application in that workspace." }
                     form .inline method="post" action=(shown.path("/copy")) {
                         select name="workspace" aria-label="Workspace" { @for one in others { option value=(one.stub) { (one.name) } } }
                         button { "Deploy" }
@@ -70,7 +70,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         @if shown.may(UserRole::Operator) {
             section .card {
                 h2 { "Delete " (name) }
-                p { "This stops all versions"
+                p { "This stops all releases"
                     @if !services.is_empty() { " and deletes the data of these services: " b { (services.join(", ")) } }
                     ". You cannot undo this."
                     @if !services.is_empty() { " A final backup of each database and directory is kept for a week." } }

@@ -187,7 +187,7 @@ fn versions(shown: &ApplicationPage, uses: &BTreeMap<InstanceId, Point>) -> Mark
             p .empty { "Nothing is deployed yet. Use " code { "pm deploy" } ", " code { "git push" } " or the Repository tab." }
         }
         @for version in with_instances {
-            h2 { "Version " (version.number)
+            h2 { "Release " (version.number)
                 @if version.is_current { " " span .hint { "current" } }
                 @else if version.retreat.is_some() { " " span .hint { "rolled back" } }
                 @else if Some(version.number) == shown.view.previous { " " span .hint { "kept running for a rollback" } }

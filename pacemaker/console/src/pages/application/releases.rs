@@ -43,7 +43,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
             @if view.versions.is_empty() { p .empty { "No deployments yet." } }
             @else {
                 table .rows {
-                    thead { tr { th { "Version" } th { "State" } th .wide { "Change" } th .wide { "Deployed" } th { span .unseen { "Actions" } } } }
+                    thead { tr { th { "Release" } th { "State" } th .wide { "Change" } th .wide { "Deployed" } th { span .unseen { "Actions" } } } }
                     tbody { @for version in &view.versions { (row(&shown, version, &jobs)) } }
                 }
             }
@@ -94,7 +94,7 @@ fn row(shown: &ApplicationPage, version: &VersionView, jobs: &[Job]) -> Markup {
 fn what(version: &VersionView) -> Markup {
     html! {
         @if let Some(change) = &version.change { (folded(change)) }
-        @else if let Some(repeated) = version.repeats { "Restarted with the code of version " (repeated) }
+        @else if let Some(repeated) = version.repeats { "Restarted with the code of release " (repeated) }
         @else if let Some(revision) = &version.revision { (revision) small { (revision.author) } }
         @else { "Deployed" }
     }
@@ -125,7 +125,7 @@ fn actions(shown: &ApplicationPage, version: &VersionView) -> Markup {
         @for (action, label) in actions {
             form method="post" action={ (shown.path("/versions/")) (version.number) "/" (action) } {
                 @if action == VersionAction::Promote {
-                    (ask(&format!("{question} version {} and its settings?", version.number)))
+                    (ask(&format!("{question} release {} and its settings?", version.number)))
                 }
                 button .quiet { (label) }
             }

@@ -114,7 +114,7 @@ fn connected(shown: &ApplicationPage, repository: &RepositoryView) -> Markup {
                     td {
                         @match (&fetch.failure, fetch.fetched.version) {
                             (Some(failure), _) => { (state(Tone::Bad, "failed")) div .value { (folded(&reason(failure))) } }
-                            (None, Some(version)) => (state(Tone::Good, &format!("version {version}"))),
+                            (None, Some(version)) => (state(Tone::Good, &format!("release {version}"))),
                             (None, None) => (state(Tone::Good, "done")),
                         }
                     }

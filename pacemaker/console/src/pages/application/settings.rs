@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use axum::Router;
-use common::api::NoQuery;
 use common::api::settings::{
-    CHANGE, ChangeSettings, LIST, OF_MANIFEST, SettingChange, SettingFilter, SettingView,
+    CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter, SettingView,
 };
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName};
 use common::secret::Secret;
@@ -40,11 +39,13 @@ struct EditQuery {
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, chosen: EditQuery) -> PageResult<Page> {
-    let filter = SettingFilter::default();
-    let (shown, settings, of_manifest) = tokio::join!(
+    let filter = SettingFilter {
+        release: None,
+        inherited: Some(true),
+    };
+    let (shown, settings) = tokio::join!(
         ApplicationPage::of(&visitor, id),
         visitor.get(&LIST, id, &filter),
-        visitor.get(&OF_MANIFEST, id, &NoQuery {}),
     );
     let (shown, settings) = (shown?, settings?);
     let known = settings.iter().find(|setting| {
@@ -78,29 +79,7 @@ async fn show(visitor: Visitor, id: ApplicationId, chosen: EditQuery) -> PageRes
             h2 { "Variables" }
         })
         .live("settings", list(&shown, &settings))
-        .live("manifest", manifest_list(&of_manifest?, &settings)))
-}
-
-fn manifest_list(variables: &[SettingView], settings: &[SettingView]) -> Markup {
-    let is_overridden = |variable: &SettingView| {
-        let mut named = settings.iter().filter(|one| one.name == variable.name);
-        named.any(|one| one.instance_type.is_none() || one.instance_type == variable.instance_type)
-    };
-    html! {
-        @if !variables.is_empty() {
-            h2 { "Variables from the manifest" }
-            table .rows {
-                thead { tr { th { "Variable" } th { "Value" } } }
-                tbody { @for variable in variables { tr {
-                    th scope="row" { code { (variable.name) } @if let Some(one) = &variable.instance_type { small { "of " (one) } } }
-                    td .value {
-                        @match &variable.value { Some(value) => code { (value) }, None => em { "secret" } }
-                        @if is_overridden(variable) { small { "Overridden by the variable above" } }
-                    }
-                } } }
-            }
-        }
-    }
+        )
 }
 
 fn types(shown: &ApplicationPage, chosen: &str) -> Markup {
@@ -120,7 +99,7 @@ fn list(shown: &ApplicationPage, settings: &[SettingView]) -> Markup {
     }
     html! {
         table .rows {
-            thead { tr { th { "Variable" } th { "Value" } th { span .unseen { "Actions" } } } }
+            thead { tr { th { "Variable" } th { "Value" } th { "Source" } th { span .unseen { "Actions" } } } }
             tbody { @for setting in settings {
                 tr {
                     th scope="row" {
@@ -128,7 +107,8 @@ fn list(shown: &ApplicationPage, settings: &[SettingView]) -> Markup {
                         @if let Some(one) = &setting.instance_type { small { "only " (one) } }
                     }
                     td .value { @match &setting.value { Some(value) => code { (value) }, None => em { "secret" } } }
-                    td .actions {
+                    td { (setting.describe_source(settings)) }
+                    td .actions { @if setting.source.is_none() {
                         a .button .quiet href=(to_change(setting)) { "Edit" }
                         form method="post" action=(shown.path("/settings")) {
                             (ask(&format!("Remove {}?", setting.name)))
@@ -137,7 +117,7 @@ fn list(shown: &ApplicationPage, settings: &[SettingView]) -> Markup {
                             input type="hidden" name="remove" value="yes";
                             button .quiet { "Remove" }
                         }
-                    }
+                    } }
                 }
             } }
         }

@@ -104,7 +104,7 @@ fn of_job(shown: &ApplicationPage, job: &Job) -> TimelineEvent {
         a href={ "/jobs/" (job.id) } { (title(job, Some(view))) }
         @if job.state != JobState::Succeeded { " " span .(tone.class()) { (outcome.to_lowercase()) } }
         @if let Some(version) = created {
-            @if version.repeats.is_some() { small { "Version " (version.number) } }
+            @if version.repeats.is_some() { small { "Release " (version.number) } }
             @else if let Some(revision) = &version.revision { small { (revision) " (" (revision.author) ")" } }
             @if let Some(why) = &version.retreat { small { "Rolled back because it kept crashing: " (why) } }
         }
@@ -134,7 +134,7 @@ fn roll_back(shown: &ApplicationPage, version: &VersionView) -> Markup {
     };
     html! {
         form method="post" action=(shown.path(&action)) {
-            (ask(&format!("Roll back to version {number} and its settings?")))
+            (ask(&format!("Roll back to release {number} and its settings?")))
             button .quiet { "Roll back to here" }
         }
     }

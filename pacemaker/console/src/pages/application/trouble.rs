@@ -57,7 +57,7 @@ fn untried(shown: &ApplicationPage, jobs: &[Job]) -> Markup {
                         @if job.kind == JobKind::Deploy { "View build" } @else { "View output" }
                     }
                     @if let Some(current) = view.current {
-                        button type="button" data-dismiss=(job.id) hidden { "Keep version " (current) " running" }
+                        button type="button" data-dismiss=(job.id) hidden { "Keep release " (current) " running" }
                     }
                 }
             }
@@ -71,9 +71,9 @@ fn untried(shown: &ApplicationPage, jobs: &[Job]) -> Markup {
     html! {
         p .note {
             @if job.is_some_and(|job| job.state == JobState::Aborted) {
-                "Deployment of version " (version.number) " was aborted."
+                "Deployment of release " (version.number) " was aborted."
             } @else {
-                "Version " (version.number) " does not receive traffic."
+                "Release " (version.number) " does not receive traffic."
             }
             @if let Some(job) = job { " " a href={ "/jobs/" (job.id) } { "View build" } }
         }
@@ -188,8 +188,8 @@ async fn problems(visitor: &Visitor, shown: &ApplicationPage) -> Markup {
                 @if !view.failing_backups.is_empty() { a .button href=(shown.path("/services")) { "View services" } }
                 @if let Some(previous) = way_back {
                     form method="post" action=(shown.path("/rollback")) {
-                        (ask(&format!("Roll back to version {} and its settings?", previous.number)))
-                        button .main { "Roll back to version " (previous.number) }
+                        (ask(&format!("Roll back to release {} and its settings?", previous.number)))
+                        button .main { "Roll back to release " (previous.number) }
                     }
                 }
             }

@@ -1,4 +1,4 @@
-//! Answers `pm what-if lose`: what would stop, what has no second copy, and where memory would be short.
+//! Answers `pm cluster what-if lose`: what would stop, what has no second copy, and where memory would be short.
 
 use std::collections::BTreeSet;
 

@@ -108,7 +108,7 @@ impl StepLogic for Promote {
                     .map(|instance| work.state.instance_sentence(instance))
             });
         std::iter::once(
-            "the new version is taking over the exclusive types, and requests to them wait"
+            "the new release is taking over the exclusive types, and requests to them wait"
                 .to_owned(),
         )
         .chain(changing)

@@ -49,7 +49,7 @@ impl Pair<'_> {
                 && self.record.standby.is_none()
                 && !self.state.is_silent(node);
             let advice = if is_old {
-                "; if an earlier release of `pm` started it, reboot its machine once"
+                "; if an earlier version of `pm` started it, reboot its machine once"
             } else {
                 ""
             };

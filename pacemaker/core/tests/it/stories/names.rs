@@ -100,7 +100,7 @@ fn manifest_may_not_name_a_hostname_below_a_wildcard_of_another_workspace() {
 #[test]
 fn generated_names_of_dotted_applications_do_not_collide() {
     let mut world = World::new(17, 1);
-    // Version 1 of type `web` of `b` would be `1.web.b…`, and so would type `1` of `web.b`.
+    // Release 1 of type `web` of `b` would be `1.web.b…`, and so would type `1` of `web.b`.
     world.deploy_well(&version_spec("b", vec![instance_type("web", 1)]));
 
     let spec = version_spec("web.b", vec![instance_type("1", 1)]);

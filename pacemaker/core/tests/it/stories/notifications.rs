@@ -74,9 +74,9 @@ fn each_failed_deployment_is_told_once_and_only_to_channels_that_were_there() {
     note(&mut world);
 
     let all = [
-        "the deployment of version 2 failed",
-        "the deployment of version 3 failed",
-        "Resolved: the deployment of version 3 failed",
+        "the deployment of release 2 failed",
+        "the deployment of release 3 failed",
+        "Resolved: the deployment of release 3 failed",
     ];
     assert_eq!(titles(&world, early), all);
     assert_eq!(titles(&world, late), all[1..]);
@@ -114,7 +114,7 @@ fn a_full_outbox_drops_its_oldest_messages_and_counts_them() {
     }
 
     assert_eq!(world.state.channel(id).unwrap().dropped, 2);
-    assert_eq!(titles(&world, id)[0], "the deployment of version 4 failed");
+    assert_eq!(titles(&world, id)[0], "the deployment of release 4 failed");
 }
 
 #[test]

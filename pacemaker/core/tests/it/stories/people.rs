@@ -99,7 +99,7 @@ fn what_was_done_to_an_application_is_known_to_its_workspace_after_its_end() {
         lines.collect::<Vec<String>>()
     };
     let both = [
-        "omar deleted; version 1 was current hello",
+        "omar deleted; release 1 was current hello",
         "laura scaled `web` from 1 to 3 hello",
     ];
     assert_eq!(told(UserRole::Viewer, workspace), both);
