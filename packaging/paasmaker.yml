@@ -1,5 +1,5 @@
 # Settings of this machine's agent (/etc/paasmaker/paasmaker.yml). All keys are optional, and each is also a flag of
-# `pm agent` and a PM_ variable. Unknown keys are refused. docs/administration.md explains all of them.
+# `pm agent` and a PM_ variable. Unknown keys are refused. docs/reference/configuration.md explains all of them.
 
 data_dir: /var/lib/paasmaker
 
