@@ -11,10 +11,16 @@ fn main() -> io::Result<()> {
     };
     let root = variable("CARGO_MANIFEST_DIR")?.join("..");
     let mut paths = vec![PathBuf::from("README.md")];
-    for (directory, extension) in [("docs", "md"), ("docs/images", "png")] {
-        for entry in fs::read_dir(root.join(directory))? {
-            let path = Path::new(directory).join(entry?.file_name());
-            if path.extension().is_some_and(|found| found == extension) {
+    let mut directories = vec![PathBuf::from("docs")];
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(root.join(&directory))? {
+            let path = directory.join(entry?.file_name());
+            if root.join(&path).is_dir() {
+                directories.push(path);
+            } else if path
+                .extension()
+                .is_some_and(|found| found == "md" || found == "png")
+            {
                 paths.push(path);
             }
         }

@@ -1,7 +1,7 @@
 //! The configuration file `paasmaker.yml`, and how flags, variables and the file are merged.
 //!
 //! Unknown keys are refused with their line and column, because a misspelled setting that is ignored is only noticed
-//! at night. `docs/administration.md` lists the keys.
+//! at night. `docs/reference/configuration.md` lists the keys.
 //!
 //! Each key is parsed like its flag: both accept the same values, with the same error messages.
 
@@ -92,7 +92,9 @@ fn read(path: &Path) -> Result<NodeSettings, CommandError> {
         Err(unread) => (unread.readable.clone(), vec![Fault::from(unread)]),
     };
     let error = CommandError::faults(code::CONFIGURATION_INVALID, doing, path, &text, faults);
-    Err(error.next("correct the file; `pm agent --help` and docs/administration.md list the keys"))
+    Err(error.next(
+        "correct the file; `pm agent --help` and docs/reference/configuration.md list the keys",
+    ))
 }
 
 /// Parses the settings. An empty file has none.

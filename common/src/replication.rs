@@ -4,7 +4,7 @@
 //! leader ──Instruct──► primary ──Renew──► standby ◄──Instruct── leader
 //!                         ▲──────Describe────┘
 //! ```
-//! They go to each server's own port, so none of them needs an agent. `docs/standby.md` explains the rules.
+//! They go to each server's own port, so none of them needs an agent. `docs/development/data-internals.md` explains the rules.
 
 use std::net::SocketAddr;
 

@@ -329,7 +329,7 @@ mod tests {
         let servers: Vec<&str> = servers.map(|server| server.runtime).collect();
         let declared: BTreeSet<&str> = common::manifest::runtime::names().collect();
         let schema = common::manifest::schema().to_string();
-        let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/manifest.md");
+        let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/manifest.md");
         let manual = std::fs::read_to_string(manual).unwrap();
 
         assert_eq!(run.len(), runtimes().count(), "a name is given twice");
@@ -338,7 +338,10 @@ mod tests {
         for name in declared {
             assert!(schema.contains(&format!("\"{name}\"")), "{name}: no schema");
             let row = format!("\n| `{name}` |");
-            assert!(manual.contains(&row), "{name}: no row in docs/manifest.md");
+            assert!(
+                manual.contains(&row),
+                "{name}: no row in docs/reference/manifest.md"
+            );
         }
     }
 }

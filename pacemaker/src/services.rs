@@ -357,7 +357,7 @@ mod tests {
         let provided = providers.chain(managed.map(|server| server.managed));
         let provided: BTreeSet<&str> = provided.collect();
         let declared: BTreeSet<&str> = common::manifest::service::names().collect();
-        let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/manifest.md");
+        let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/manifest.md");
         let manual = std::fs::read_to_string(manual).unwrap();
 
         assert_eq!(
@@ -366,7 +366,10 @@ mod tests {
         );
         for name in provided {
             let row = format!("\n| `{name}` |");
-            assert!(manual.contains(&row), "{name}: no row in docs/manifest.md");
+            assert!(
+                manual.contains(&row),
+                "{name}: no row in docs/reference/manifest.md"
+            );
         }
     }
 }

@@ -59,7 +59,7 @@ pub(super) fn check_systemd() -> Result<(), CommandError> {
         "install the service",
         "the machine does not run systemd",
     );
-    Err(error.next("set it up by hand, as docs/administration.md describes"))
+    Err(error.next("set it up by hand, as docs/operations/nodes.md describes"))
 }
 
 /// Refuses a service with flags or variables that the steps would not see. It might look like an empty machine.

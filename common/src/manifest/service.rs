@@ -1,6 +1,6 @@
 //! The kinds of services of this release: their names, and what server, client and console need to know about them.
 //!
-//! Each kind of database has a file here, a provider in `pacemaker/src/services` and a row in `docs/manifest.md`.
+//! Each kind of database has a file here, a provider in `pacemaker/src/services` and a row in `docs/reference/manifest.md`.
 
 mod mysql;
 mod postgres;

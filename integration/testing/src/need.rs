@@ -107,7 +107,7 @@ pub const PLAYWRIGHT: Need = new("Playwright", INSTALL, || cached("playwright"))
 /// The directory with the programs of released versions, which are too large for the repository.
 pub const RELEASED_PROGRAMS: Need = new(
     "the released programs",
-    "set PM_TEST_RELEASED_PROGRAMS (docs/testing.md)",
+    "set PM_TEST_RELEASED_PROGRAMS (docs/development/testing.md)",
     || existing(env::var_os("PM_TEST_RELEASED_PROGRAMS")?),
 );
 

@@ -20,7 +20,7 @@ const CLUSTER: &str = "\n## A cluster\n";
 
 /// The tour, parted into what is about clusters and the rest.
 fn parts() -> Result<(String, String)> {
-    let text = page("tour.md")?;
+    let text = page("start/tour.md")?;
     let (before, rest) = text.split_once(CLUSTER).context("the tour has a cluster")?;
     let (cluster, after) = rest.split_once("\n## ").context("and more after it")?;
     Ok((cluster.to_owned(), format!("{before}\n## {after}")))
@@ -63,12 +63,12 @@ fn shell_lines(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_readme_installs_then_starts_the_sample_then_tests() -> Result<()> {
+fn the_readme_starts_with_the_commands_for_a_fresh_clone() -> Result<()> {
     let text = std::fs::read_to_string(root().join("README.md")).context("reading README.md")?;
     let lines = shell_lines(&text);
-    assert_eq!(lines[..2], ["sh install.sh", "pm up root@server1"]);
+    assert_eq!(lines[2..4], ["sh install.sh", "pm up root@server1"]);
     let from_source = "cargo run --profile quick -- dev --deploy manifests/hello";
-    assert_eq!(lines[3..], [from_source, "scripts/test"]);
+    assert_eq!(lines[..2], [from_source, "scripts/test"]);
     Ok(())
 }
 
@@ -81,7 +81,7 @@ instances:
   - name: web
     runtime: {plugin: paasmaker.runtime.static, version: 1, parameters: {document_root: site}}
 ";
-    let text = page("crons.md")?;
+    let text = page("applications/crons.md")?;
     let (_, rest) = text
         .split_once("```yaml\n    crons:")
         .context("the page has crons")?;
@@ -96,7 +96,7 @@ instances:
 
 #[test]
 fn the_examples_of_manifests_are_manifests() -> Result<()> {
-    for text in [parts()?.1, page("manifest.md")?] {
+    for text in [parts()?.1, page("reference/manifest.md")?] {
         let (_, rest) = text
             .split_once("```yaml\nmanifest:")
             .context("a page has a manifest")?;
@@ -143,7 +143,7 @@ fn the_samples_are_what_the_page_says() -> Result<()> {
 
 #[test]
 fn the_signature_is_checked_as_the_sample_checks_it() -> Result<()> {
-    let text = page("crons.md")?;
+    let text = page("applications/crons.md")?;
     let (_, rest) = text
         .split_once("```python\n")
         .context("the page has Python")?;
@@ -160,7 +160,7 @@ async fn the_tour_works_as_it_stands() -> Result<()> {
         ..integration::DevOptions::default()
     };
     let dev = DevProcess::start_with(options).await?;
-    let text = parts()?.1 + &page("crons.md")?;
+    let text = parts()?.1 + &page("applications/crons.md")?;
     let lines: Vec<String> = shell_lines(&text)
         .into_iter()
         .filter(|line| line.starts_with("pm "))

@@ -66,11 +66,11 @@ impl Section {
     /// The part of the manual for pages that name no other.
     pub(crate) const fn manual(self) -> &'static str {
         match self {
-            Self::Applications | Self::Manual | Self::Outside => "console.md",
-            Self::Machines => "administration.md#taking-a-machine-out",
-            Self::Storage => "databases.md#backups",
-            Self::People => "administration.md#users",
-            Self::Changes => "administration.md#audit-log",
+            Self::Applications | Self::Manual | Self::Outside => "start/console.md",
+            Self::Machines => "operations/nodes.md#taking-a-machine-out",
+            Self::Storage => "data/backups.md",
+            Self::People => "operations/users.md",
+            Self::Changes => "operations/users.md#audit-log",
         }
     }
 }

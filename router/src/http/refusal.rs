@@ -325,7 +325,7 @@ mod tests {
 
     #[test]
     fn the_manual_names_every_refusal_with_its_status() {
-        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/http.md");
+        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/http.md");
         let manual = std::fs::read_to_string(page).unwrap();
         for refusal in Refusal::ALL {
             let row = format!("| {} | `{}` |", refusal.status().as_u16(), refusal.code());

@@ -245,7 +245,7 @@ async fn measure(
     shop.history()?.check().context(name.to_owned()).map(drop)
 }
 
-/// Prints the table in `docs/standby.md`.
+/// Prints the table in `docs/development/performance.md`.
 #[tokio::test]
 async fn soak_each_fault_causes_only_a_short_outage() -> Result<()> {
     let mut shop = Shop::start(true).await?;

@@ -1,4 +1,4 @@
-//! A project that comes from Heroku, as docs/heroku.md moves it.
+//! A project that comes from Heroku, as docs/applications/heroku.md moves it.
 
 use std::fs;
 

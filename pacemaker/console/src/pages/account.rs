@@ -29,7 +29,7 @@ use crate::{Console, session};
 const TOKEN_PREFIX: &str = "pm_";
 
 /// The part of the manual about the account.
-pub(super) const MANUAL: &str = "console.md#my-account";
+pub(super) const MANUAL: &str = "start/console.md#my-account";
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()

@@ -64,16 +64,16 @@ pub(super) const TABS: [(&str, &str); 9] = [
 /// The part of the manual that explains a tab.
 pub(super) fn manual_of(tab: &str) -> &'static str {
     match tab {
-        "" => "console.md#problems",
-        "/logs" => "logs.md",
-        "/releases" => "settings.md#releases",
-        "/settings" => "settings.md",
-        "/services" => "databases.md",
-        "/domains" => "https.md#domains",
-        "/crons" => "crons.md",
-        "/repository" => "repositories.md#from-a-forge",
-        "/more" => "settings.md#running-a-command",
-        _ => "console.md#pages",
+        "" => "start/console.md#problems",
+        "/logs" => "applications/logs.md",
+        "/releases" => "applications/releases.md",
+        "/settings" => "applications/settings.md",
+        "/services" => "data/services.md",
+        "/domains" => "applications/domains.md#domains",
+        "/crons" => "applications/crons.md",
+        "/repository" => "applications/repositories.md#from-a-forge",
+        "/more" => "applications/settings.md#running-a-command",
+        _ => "start/console.md#pages",
     }
 }
 

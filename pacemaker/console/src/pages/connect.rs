@@ -79,7 +79,7 @@ async fn form_page(
     let workspaces = workspaces?;
     let workspaces = rights?.among(UserRole::Developer, &workspaces);
     let page = Page::new(Section::Applications, "Deploy a repository")
-        .explained_in("console.md#deploying-a-repository")
+        .explained_in("start/console.md#deploying-a-repository")
         .still(html! { h1 { "Deploy a repository" } });
     if workspaces.is_empty() {
         return Ok(page.still(

@@ -123,7 +123,7 @@ async fn entrance(
     let again = serde_urlencoded::to_string([("next", next)]).unwrap_or_default();
     let needs_code = problem.is_some_and(is_about_code);
     let page = Page::new(Section::Outside, "Sign in");
-    let page = page.explained_in("console.md#signing-in").still(html! {
+    let page = page.explained_in("start/console.md#signing-in").still(html! {
         div .entrance {
             h1 { "Sign in" }
             (complaint(problem))

@@ -37,7 +37,10 @@ impl fmt::Debug for Manual {
 }
 
 /// The list of all pages.
-const CONTENTS: &str = "/manual/README.md#the-manual";
+const CONTENTS: &str = "/manual/docs/README.md";
+
+/// Released addresses below `docs/`, each with today's. A section that is not listed has kept its anchor.
+const MOVED: &str = include_str!("manual/moved.txt");
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     let image = async |visitor: Visitor, Path(name): Path<String>| {
@@ -51,6 +54,9 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 async fn show(visitor: Visitor, path: String, _: NoQuery) -> PageResult<Page> {
+    if let Some(page) = moved(&path) {
+        return Ok(page);
+    }
     let text = String::from_utf8_lossy(visitor.console.manual.file(&path)?);
     let title = text.lines().next().unwrap_or_default();
     let page = Page::new(Section::Manual, title.trim_start_matches("# "));
@@ -61,6 +67,22 @@ async fn show(visitor: Visitor, path: String, _: NoQuery) -> PageResult<Page> {
             (PreEscaped(render(&text)))
         }
     }))
+}
+
+/// The links that replace a page. Only the browser knows the anchor, so the console's script picks one.
+fn moved(path: &str) -> Option<Page> {
+    let name = path.strip_prefix("docs/")?;
+    let links = MOVED.lines().filter_map(|line| {
+        let (old, new) = line.split_once(' ')?;
+        let (page, anchor) = old.split_once('#').unwrap_or((old, ""));
+        (page == name).then_some((anchor, new))
+    });
+    let links: Vec<_> = links.collect();
+    let content = html! {
+        h1 { "This page has moved" }
+        ul { @for (anchor, new) in &links { li { a data-moved=(anchor) href=(new) { (new) } } } }
+    };
+    (!links.is_empty()).then(|| Page::new(Section::Manual, "Moved").still(content))
 }
 
 /// Converts Markdown to HTML, with the anchors that forges give to headings.
@@ -106,7 +128,16 @@ mod tests {
 
     /// Checks a link from a page in `directory`, which is empty or ends with a slash.
     fn check(directory: &str, link: &str) {
-        let link = format!("{directory}{link}").replace("docs/../", "");
+        let link = format!("{directory}{link}");
+        let mut parts = Vec::new();
+        for part in link.split('/') {
+            if part == ".." {
+                parts.pop();
+            } else {
+                parts.push(part);
+            }
+        }
+        let link = parts.join("/");
         let (path, anchor) = link.split_once('#').unwrap_or((&link, ""));
         let is_served = path == "README.md" || path.starts_with("docs/");
         let bytes = std::fs::read(format!("{REPOSITORY}/{path}"))
@@ -136,16 +167,40 @@ mod tests {
             check("docs/", link);
         }
         check("docs/", crate::pages::account::MANUAL);
+        for line in MOVED.lines() {
+            check("docs/", line.split_once(' ').unwrap().1);
+        }
         check("", CONTENTS.trim_start_matches("/manual/"));
+    }
+
+    fn pages(section: &str) -> impl Iterator<Item = String> {
+        let files = std::fs::read_dir(format!("{REPOSITORY}/docs/{section}")).unwrap();
+        files.map(move |file| format!("docs/{section}/{}", file.unwrap().file_name().display()))
+    }
+
+    const GUIDES: [&str; 4] = ["start", "applications", "data", "operations"];
+
+    #[test]
+    fn guides_are_in_the_index_and_have_at_most_2000_words() {
+        let read = |path: &str| std::fs::read_to_string(format!("{REPOSITORY}/{path}")).unwrap();
+
+        for path in GUIDES.into_iter().flat_map(pages) {
+            assert!(
+                read("docs/README.md").contains(path.trim_start_matches("docs/")),
+                "{path}"
+            );
+            assert!(read(&path).split_whitespace().count() <= 2000, "{path}");
+        }
     }
 
     #[test]
     fn links_within_the_manual_lead_to_its_sections() {
-        let files = std::fs::read_dir(format!("{REPOSITORY}/docs")).unwrap();
-        let paths = files.map(|file| format!("docs/{}", file.unwrap().file_name().display()));
-        let pages = paths.filter(|path| path.ends_with(".md"));
+        let pages = GUIDES
+            .into_iter()
+            .chain(["reference", "development"])
+            .flat_map(pages);
 
-        for path in pages.chain(["README.md".to_owned()]) {
+        for path in pages.chain(["README.md", "docs/README.md"].map(str::to_owned)) {
             let text = std::fs::read_to_string(format!("{REPOSITORY}/{path}")).unwrap();
             let directory = path.trim_end_matches(|found| found != '/');
             for event in Parser::new_ext(&text, Options::ENABLE_TABLES) {
