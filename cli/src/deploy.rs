@@ -358,18 +358,16 @@ async fn deploy_checked(
     };
     // It does not exist before its first deployment.
     let before = connection.application(&application).await.ok();
-    settings::import(
-        connection,
-        (&application, before.as_ref()),
-        &manifest.settings,
-        &doing,
-    )
-    .await?;
+    settings::import(connection, &manifest, before.as_ref(), &doing).await?;
     let started = start.ask(&request).await?;
     let deployed = see_through(
         connection,
         arguments,
-        (&application, &started, before.as_ref()),
+        StartedDeployment {
+            application: &application,
+            started: &started,
+            before: before.as_ref(),
+        },
         &doing,
     )
     .await;
@@ -429,11 +427,23 @@ fn request(
     }
 }
 
+/// A deployment that has started, and the application as it was before.
+#[derive(Clone, Copy)]
+struct StartedDeployment<'a> {
+    application: &'a ApplicationName,
+    started: &'a JobStarted,
+    before: Option<&'a ApplicationView>,
+}
+
 /// Follows a deployment that has started, unless it is detached.
 async fn see_through(
     connection: &Connection,
     arguments: &DeployArguments,
-    (application, started, before): (&ApplicationName, &JobStarted, Option<&ApplicationView>),
+    StartedDeployment {
+        application,
+        started,
+        before,
+    }: StartedDeployment<'_>,
     doing: &str,
 ) -> Result<DeployOutput, CommandError> {
     for notice in started.notices.iter().filter(|notice| {

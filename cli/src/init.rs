@@ -35,7 +35,8 @@ pub(crate) fn run(arguments: &InitArguments, output: Output) -> Result<(), Comma
     let mut taken = recognise(
         directory,
         None,
-        (&[], arguments.approach.chosen().unwrap_or_default()),
+        &[],
+        arguments.approach.chosen().unwrap_or_default(),
     )
     .map_err(|error| CommandError::new(code::FILE, &doing, error.to_string()))?;
     manifest::parse(&taken.manifest).map_err(|faults| {

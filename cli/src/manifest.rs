@@ -78,7 +78,17 @@ pub(crate) fn read(
     let (path, notice) = if is_directory {
         match find(doing, path)? {
             Some(found) => found,
-            None => return take(doing, path, name, (&[], Approach::Best)),
+            None => {
+                return take(
+                    doing,
+                    path,
+                    name,
+                    RecognitionOptions {
+                        runtimes: &[],
+                        approach: Approach::Best,
+                    },
+                );
+            }
         }
     } else {
         (path.to_owned(), None)
@@ -115,14 +125,21 @@ pub(crate) fn read(
     })
 }
 
+/// The cluster's runtimes, if they are known, and the files that count.
+#[derive(Clone, Copy)]
+pub(crate) struct RecognitionOptions<'a> {
+    pub(crate) runtimes: &'a [RuntimeView],
+    pub(crate) approach: Approach,
+}
+
 /// The manifest that fits a project without one, and the cluster's `runtimes` if they are known.
 pub(crate) fn take(
     doing: &str,
     directory: &Path,
     name: Option<&ApplicationName>,
-    (runtimes, approach): (&[RuntimeView], Approach),
+    RecognitionOptions { runtimes, approach }: RecognitionOptions<'_>,
 ) -> Result<Manifest, CommandError> {
-    let taken = recognise(directory, name, (runtimes, approach));
+    let taken = recognise(directory, name, runtimes, approach);
     let taken = taken.map_err(|error| CommandError::new(code::FILE, doing, error.to_string()))?;
     let path = directory.join(MANIFEST_FILE);
     let mut checked = manifest::parse(&taken.manifest).map_err(|faults| {

@@ -26,7 +26,8 @@ const PASSED_OVER: [&str; 5] = ["node_modules", "vendor", "__pycache__", "venv",
 pub(crate) fn recognise(
     directory: &Path,
     name: Option<&ApplicationName>,
-    (runtimes, approach): (&[RuntimeView], Approach),
+    runtimes: &[RuntimeView],
+    approach: Approach,
 ) -> Result<DetectedProject, Unknown> {
     let paths = list(directory);
     let unreadable = RefCell::new(BTreeSet::new());

@@ -46,7 +46,10 @@ pub(crate) async fn run(
     };
     let started = start(
         &target,
-        (application.id, &arguments.application),
+        ApplicationRef {
+            id: application.id,
+            name: &arguments.application,
+        },
         &request,
         &doing,
     )
@@ -54,10 +57,17 @@ pub(crate) async fn run(
     finish(connection, &started, &doing, arguments.detach).await
 }
 
+/// An application's ID for requests, and its name for messages.
+#[derive(Clone, Copy)]
+pub(crate) struct ApplicationRef<'a> {
+    pub(crate) id: ApplicationId,
+    pub(crate) name: &'a ApplicationName,
+}
+
 /// Starts the deployment in the `target` workspace when it is its turn.
 pub(crate) async fn start(
     target: &Connection,
-    (id, name): (ApplicationId, &ApplicationName),
+    ApplicationRef { id, name }: ApplicationRef<'_>,
     request: &CopyRequest,
     doing: &str,
 ) -> Result<JobStarted, CommandError> {

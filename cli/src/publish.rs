@@ -17,6 +17,7 @@ use crate::access::GlobalArguments;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
 use crate::follow::follow;
+use crate::promote::ApplicationRef;
 use crate::suggestion::{typed_application, without_asking};
 use crate::{confirm, promote, service};
 
@@ -71,10 +72,8 @@ async fn publish(
     there.check_workspace().await?;
     let source = here.application(name).await?;
     check_source(&source, to, &doing)?;
-    let used = source
-        .services
-        .iter()
-        .filter(|one| one.is_used && one.plugin.as_str() != PARAMETERS);
+    let services = source.services.iter();
+    let used = services.filter(|one| one.is_used && one.plugin.as_str() != PARAMETERS);
     let (data, others): (Vec<&ServiceView>, Vec<_>) =
         used.partition(|one| service::has_final_backup(one));
     let before = there
@@ -108,7 +107,8 @@ async fn publish(
         workspace: to.clone(),
         with_settings: true,
     };
-    let started = promote::start(there, (source.id, name), &request, &doing).await?;
+    let id = source.id;
+    let started = promote::start(there, ApplicationRef { id, name }, &request, &doing).await?;
     follow(there, started.job, &doing).await?;
     let target = there.application(name).await?;
     let stopped = if data.is_empty() {
@@ -117,8 +117,8 @@ async fn publish(
         quantities(&source)
     };
     let moved = async {
-        stop(here, (source.id, name), &stopped).await?;
-        service::copy_data(there, (&source, &data), &target).await?;
+        stop(here, source.id, name, &stopped).await?;
+        service::copy_data(there, &source, &data, &target).await?;
         move_domains(here, source.id, target.id).await
     };
     let moved = moved.await;
@@ -161,7 +161,8 @@ fn quantities(application: &ApplicationView) -> BTreeMap<InstanceTypeName, u32> 
 /// Stops these types, so that nothing is written after the data has been copied.
 async fn stop(
     connection: &Connection,
-    (id, name): (ApplicationId, &ApplicationName),
+    id: ApplicationId,
+    name: &ApplicationName,
     types: &BTreeMap<InstanceTypeName, u32>,
 ) -> Result<(), CommandError> {
     if types.is_empty() {

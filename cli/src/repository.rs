@@ -15,6 +15,7 @@ use crate::connection::Connection;
 use crate::error::{CommandError, code};
 use crate::follow::follow;
 use crate::output::{ago, table};
+use crate::promote::ApplicationRef;
 use crate::suggestion::typed_in;
 
 #[derive(Debug, Subcommand)]
@@ -63,7 +64,7 @@ pub(crate) async fn run(
             detach,
         } => {
             let id = connection.application(application).await?.id;
-            fetch(connection, (id, application), *detach).await
+            fetch(connection, id, application, *detach).await
         }
         RepositoryVerb::Disconnect { application } => {
             let id = connection.application(application).await?.id;
@@ -148,7 +149,8 @@ fn first_reason(failure: &str) -> String {
 /// Deploys the newest commit, and shows the progress.
 async fn fetch(
     connection: &Connection,
-    (id, name): (ApplicationId, &ApplicationName),
+    id: ApplicationId,
+    name: &ApplicationName,
     is_detached: bool,
 ) -> Result<(), CommandError> {
     let doing = format!("deploy `{name}` from its repository");
@@ -163,7 +165,7 @@ async fn fetch(
         return Ok(());
     }
     connection.progress.spin("fetching");
-    let outcome = outcome(connection, (id, name), before, &doing).await;
+    let outcome = outcome(connection, ApplicationRef { id, name }, before, &doing).await;
     connection.progress.clear();
     let outcome = outcome?;
     if let Some(failure) = &outcome.failure {
@@ -198,7 +200,7 @@ fn last(view: &RepositoryView) -> Option<&FetchView> {
 /// Waits for a result that is newer than `before`, and follows the jobs until then.
 async fn outcome(
     connection: &Connection,
-    (id, name): (ApplicationId, &ApplicationName),
+    ApplicationRef { id, name }: ApplicationRef<'_>,
     before: Option<Timestamp>,
     doing: &str,
 ) -> Result<FetchView, CommandError> {

@@ -6,7 +6,7 @@
 //! The commands run inside the application. So everyone who may run commands there can use its services, from any
 //! machine and without a database account of their own, and exported data is not stored on the way.
 
-mod backup;
+pub(crate) mod backup;
 mod change;
 mod clone;
 mod copy;
@@ -14,7 +14,7 @@ mod empty;
 mod list;
 mod moving;
 mod recover;
-mod restore;
+pub(crate) mod restore;
 mod sets;
 mod standby;
 pub(crate) mod store;
@@ -177,14 +177,15 @@ async fn enter(
     target: &ServiceTarget,
     task: ClientTask,
 ) -> Result<(), CommandError> {
-    enter_with(connection, target, (task, &[])).await
+    enter_with(connection, target, task, &[]).await
 }
 
 /// Runs the client with further options.
 async fn enter_with(
     connection: &Connection,
     target: &ServiceTarget,
-    (task, options): (ClientTask, &[&str]),
+    task: ClientTask,
+    options: &[&str],
 ) -> Result<(), CommandError> {
     let name = &target.application;
     let application = connection.application(name).await?;

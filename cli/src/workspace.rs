@@ -20,20 +20,7 @@ pub(crate) enum WorkspaceVerb {
     /// List the workspaces.
     List,
     /// Create a workspace.
-    Create {
-        /// The workspace's name in hostnames and on the command line.
-        stub: WorkspaceStub,
-        /// The display name [default: the stub].
-        #[arg(long)]
-        name: Option<String>,
-        /// A tag that applications see in PM_METADATA; may be repeated.
-        #[arg(long = "tag", value_name = "KEY=VALUE")]
-        tags: Vec<NodeTag>,
-        /// Start with the limits, variables and policy of another workspace, or of `free`: three instances, no custom
-        /// domains, sleep after six hours, and deletion after 30 days.
-        #[arg(long, value_name = "WORKSPACE")]
-        like: Option<WorkspaceStub>,
-    },
+    Create(CreateArguments),
     /// Change the variables, tags and policy of a workspace, and show them.
     Set(change::SetArguments),
     /// Delete a workspace that has no applications.
@@ -43,6 +30,23 @@ pub(crate) enum WorkspaceVerb {
     },
     /// Limit what the applications of a workspace may use together, and show what they use.
     Limit(LimitArguments),
+}
+
+/// Arguments of `pm workspace create`.
+#[derive(Debug, Args)]
+pub(crate) struct CreateArguments {
+    /// The workspace's name in hostnames and on the command line.
+    stub: WorkspaceStub,
+    /// The display name [default: the stub].
+    #[arg(long)]
+    name: Option<String>,
+    /// A tag that applications see in PM_METADATA; may be repeated.
+    #[arg(long = "tag", value_name = "KEY=VALUE")]
+    tags: Vec<NodeTag>,
+    /// Start with the limits, variables and policy of another workspace, or of `free`: three instances, no custom
+    /// domains, sleep after six hours, and deletion after 30 days.
+    #[arg(long, value_name = "WORKSPACE")]
+    like: Option<WorkspaceStub>,
 }
 
 /// Arguments of `pm workspace limit`.
@@ -82,12 +86,7 @@ impl std::str::FromStr for Limit {
 pub(crate) async fn run(connection: &Connection, verb: &WorkspaceVerb) -> Result<(), CommandError> {
     match verb {
         WorkspaceVerb::List => list(connection).await,
-        WorkspaceVerb::Create {
-            stub,
-            name,
-            tags,
-            like,
-        } => create(connection, (stub, name.as_deref()), tags, like.as_ref()).await,
+        WorkspaceVerb::Create(arguments) => create(connection, arguments).await,
         WorkspaceVerb::Set(arguments) => set(connection, arguments).await,
         WorkspaceVerb::Delete { stub } => delete(connection, stub).await,
         WorkspaceVerb::Limit(arguments) => limit(connection, arguments).await,
@@ -129,18 +128,15 @@ async fn set(
         .result(&change::find(connection, stub).await?, change::in_words)
 }
 
-async fn create(
-    connection: &Connection,
-    (stub, name): (&WorkspaceStub, Option<&str>),
-    tags: &[NodeTag],
-    like: Option<&WorkspaceStub>,
-) -> Result<(), CommandError> {
-    let tags = tags
+async fn create(connection: &Connection, arguments: &CreateArguments) -> Result<(), CommandError> {
+    let (stub, name) = (&arguments.stub, arguments.name.as_deref());
+    let tags = arguments
+        .tags
         .iter()
         .map(|tag| (tag.key.clone(), tag.value.clone()))
         .collect();
     let mut model = None;
-    if let Some(like) = like {
+    if let Some(like) = &arguments.like {
         // Creating is repeatable, but must not let the applications of an existing workspace expire.
         if change::find(connection, stub).await.is_ok() {
             let error = CommandError::new(

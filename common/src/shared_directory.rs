@@ -44,7 +44,8 @@ impl SharedStorage {
     #[must_use]
     pub fn directory(
         &self,
-        (id, application): (ApplicationId, &ApplicationName),
+        id: ApplicationId,
+        application: &ApplicationName,
         service: &ServiceName,
     ) -> Option<SharedDirectory> {
         let folder = format!("{id}-{application}/{service}");

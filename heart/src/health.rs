@@ -119,7 +119,16 @@ impl StartCheck {
                 own_port,
             } => {
                 let limit = Limit::of(*within);
-                let from_here = listens((*at, *own_port), shim, limit, *bind_option).await?;
+                let from_here = listens(
+                    InstanceAddress {
+                        at: *at,
+                        own_port: *own_port,
+                    },
+                    shim,
+                    limit,
+                    *bind_option,
+                )
+                .await?;
                 let Some(question) = health else {
                     return Ok(());
                 };
@@ -235,9 +244,16 @@ impl Limit {
     }
 }
 
+/// The address of an instance, and its port inside of its own network.
+#[derive(Clone, Copy)]
+struct InstanceAddress {
+    at: SocketAddr,
+    own_port: Option<u16>,
+}
+
 /// Waits until the instance listens at the right address. Returns the address at which this machine reaches it.
 async fn listens(
-    (at, own_port): (SocketAddr, Option<u16>),
+    InstanceAddress { at, own_port }: InstanceAddress,
     shim: &ProcessIdentity,
     limit: Limit,
     bind_option: Option<&str>,

@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use crate::directories::{Directories, WorkDirectory};
 use crate::execute::{Assignments, Shared};
 use crate::failure::failure;
+use crate::image::ContainedProcess;
 use crate::sandbox::{Mount, Sandbox};
 use crate::shim::{INTERFACE_PREFIX, Network, PeerListener, SUBNET, find_tool, run_tool};
 
@@ -78,9 +79,10 @@ impl Shared {
         &self,
         sandbox: &mut Sandbox,
         assigned: &AssignedNetwork,
-        (instance, directory): (InstanceId, &WorkDirectory),
+        process: &ContainedProcess<'_>,
         ports: &OwnPorts,
     ) -> io::Result<()> {
+        let (instance, directory) = (process.instance, process.directory);
         let listener = |(number, peer): (u32, &Peer)| PeerListener {
             address: Ipv4Addr::from_bits(PEERS.to_bits() + number),
             is_redirected: ports.all.contains(&peer.port)

@@ -173,7 +173,12 @@ async fn carry_out(
         let is_kept = keeps_output && kind == FrameKind::Output;
         let masks = masks.clone().filter(|_| !is_kept);
         let masker = masks.map(Masker::new);
-        tokio::spawn(print(kind, file, (masker, held_back), sender.clone()))
+        tokio::spawn(print(
+            kind,
+            file,
+            Masking { masker, held_back },
+            sender.clone(),
+        ))
     });
     follow(&process, printing.collect(), cancelled).await;
     // Keep the command's input open until here: otherwise, a program could mistake half of a dump for a complete one.
@@ -340,11 +345,20 @@ async fn feed(
     writer
 }
 
+/// The masker of secrets, and how long it may hold back the beginning of one.
+struct Masking {
+    masker: Option<Masker>,
+    held_back: Duration,
+}
+
 /// Forwards the output of a process, with secrets masked.
 async fn print(
     kind: FrameKind,
     mut file: File,
-    (mut masker, held_back): (Option<Masker>, Duration),
+    Masking {
+        mut masker,
+        held_back,
+    }: Masking,
     sender: mpsc::Sender<Bytes>,
 ) {
     let (pieces, mut arrived) = mpsc::channel::<Vec<u8>>(PIECES_WAITING);

@@ -86,7 +86,7 @@ impl Duty for Autoscaling {
             let room = take_room(machines, scaled, memory, wanted);
             if let Some(command) = self
                 .replica
-                .read(|state| state.autoscale(scaled, decision, room))
+                .read(|state| state.autoscale(scaled, decision.0, decision.1, room))
             {
                 tracing::info!(application = %command.application, instance_type = %command.instance_type, quantity = command.quantity, reason = command.reason, "scaling an instance type");
                 // The next round decides again.

@@ -85,13 +85,14 @@ impl OneOffs {
     /// Prepares an instance for the client of a service.
     pub(crate) fn draw_client(
         &self,
-        client: (ApplicationId, ClientPurpose),
+        application: ApplicationId,
+        purpose: ClientPurpose,
         tried: &[NodeId],
     ) -> Result<(NodeId, AssignedInstance), NotRun> {
         let id = Self::number()?;
         let drawn = self
             .replica
-            .read(|state| state.one_off_client(client, id, tried));
+            .read(|state| state.one_off_client(application, purpose, id, tried));
         self.complete(drawn)
     }
 

@@ -61,6 +61,13 @@ pub(crate) struct RunningTask {
     _until_over: DropGuard,
 }
 
+/// The application whose services a client uses, and its purpose.
+#[derive(Clone, Copy)]
+pub(crate) struct ClientRequest {
+    pub(crate) application: ApplicationId,
+    pub(crate) purpose: ClientPurpose,
+}
+
 impl OneOffs {
     /// Starts a task, which reads `input`, on the first node that answers.
     pub(crate) async fn run_task(
@@ -97,8 +104,10 @@ impl OneOffs {
         let mut refusal = None;
         loop {
             let id = Self::number()?;
-            let place = (&task.workspace, &task.application);
-            let drawn = self.replica.read(|state| state.task(place, id, &tried));
+            let (workspace, name) = (&task.workspace, &task.application);
+            let drawn = self
+                .replica
+                .read(|state| state.task(workspace, name, id, &tried));
             let (node, assigned) = match drawn {
                 Ok(drawn) => drawn,
                 Err(rejection) => return Err(refusal.unwrap_or(NotRun::Refused(rejection))),
@@ -137,14 +146,14 @@ impl OneOffs {
     /// input fails. It runs on a node that was not tried, if there is one.
     pub(crate) async fn run_client(
         &self,
-        client: (ApplicationId, ClientPurpose),
+        client: ClientRequest,
         tried: &mut Vec<NodeId>,
         arguments: Vec<String>,
         input: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
     ) -> Result<RunningTask, NotRun> {
-        let drawn = self.draw_client(client, tried);
+        let drawn = self.draw_client(client.application, client.purpose, tried);
         // All nodes have been tried, and may have recovered.
-        let drawn = drawn.or_else(|_| self.draw_client(client, &[]));
+        let drawn = drawn.or_else(|_| self.draw_client(client.application, client.purpose, &[]));
         let (node, mut assigned) = drawn?;
         tried.push(node);
         assigned.startup.clear();

@@ -25,11 +25,18 @@ use crate::upstream::backend::Backend;
 /// responds.
 const POST_LIMIT: Duration = Duration::from_secs(6);
 
+/// The router's node and ports.
+#[derive(Clone, Copy)]
+pub(crate) struct RouterIdentity {
+    pub(crate) node: NodeId,
+    pub(crate) ports: RouterPorts,
+}
+
 /// Sends reports until `shutdown`.
 pub(crate) async fn run(
     tables: Arc<Tables>,
     client: Client,
-    (node, ports): (NodeId, RouterPorts),
+    RouterIdentity { node, ports }: RouterIdentity,
     shutdown: CancellationToken,
 ) {
     let incarnation = random::seed();

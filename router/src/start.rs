@@ -25,6 +25,7 @@ use crate::connections::descriptors;
 use crate::connections::listen::{self, Listeners};
 use crate::connections::tls::Tls;
 use crate::report;
+use crate::report::RouterIdentity;
 use crate::serve;
 use crate::statistics::WorkerStatistics;
 use crate::statistics::access_log::{AccessLog, OpenError};
@@ -156,13 +157,24 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
     // A child token, so that a worker's failure stops only this role, and the caller decides about the rest.
     let shutdown = shutdown.child_token();
 
-    let files = (table_file, certificate_file);
+    let files = StoredFiles {
+        table: table_file,
+        certificates: certificate_file,
+    };
     let ports = RouterPorts {
         http: address.port(),
         https: https_address.map(|address| address.port()),
     };
     let background = Background {
-        tasks: follow_cluster(&shared, (&config, ports), files, &shutdown),
+        tasks: follow_cluster(
+            &shared,
+            BoundConfig {
+                config: &config,
+                ports,
+            },
+            files,
+            &shutdown,
+        ),
         log_writer,
     };
     Ok(Running {
@@ -220,17 +232,24 @@ fn bind(
     .map_err(|source| Error::Listen { address, source })
 }
 
+/// The configuration, and the ports that were opened for it.
+#[derive(Clone, Copy)]
+struct BoundConfig<'a> {
+    config: &'a Config,
+    ports: RouterPorts,
+}
+
 /// Starts the tasks that follow the cluster's state and report to it.
 fn follow_cluster(
     shared: &Arc<Shared>,
-    (config, ports): (&Config, RouterPorts),
-    (table_file, certificate_file): (TableFile, CertificateFile),
+    BoundConfig { config, ports }: BoundConfig<'_>,
+    files: StoredFiles,
     shutdown: &CancellationToken,
 ) -> [JoinHandle<()>; 4] {
     let tables = || Arc::clone(&shared.tables);
     let certificates = certificates::CertificateWatcher {
         tls: Arc::clone(&shared.tls),
-        file: certificate_file,
+        file: files.certificates,
         tables: tables(),
     };
     let client = || config.client.clone();
@@ -238,7 +257,7 @@ fn follow_cluster(
         tokio::spawn(table::follow(
             tables(),
             client(),
-            table_file,
+            files.table,
             shutdown.clone(),
         )),
         tokio::spawn(certificates.run(client(), shutdown.clone())),
@@ -246,7 +265,10 @@ fn follow_cluster(
         tokio::spawn(report::run(
             tables(),
             client(),
-            (config.node, ports),
+            RouterIdentity {
+                node: config.node,
+                ports,
+            },
             shutdown.clone(),
         )),
     ]
@@ -392,4 +414,10 @@ fn lost() -> Error {
         worker: 0,
         source: None,
     }
+}
+
+/// The files from which the router starts while no pacemaker responds.
+struct StoredFiles {
+    table: TableFile,
+    certificates: CertificateFile,
 }

@@ -48,7 +48,7 @@ pub use node_directory::{
     InitialSettings, NodeAddresses, NodeDirectory, NodeRecord, running_node, stored_node,
 };
 pub use plan::NodePlan;
-pub use restore::restore;
+pub use restore::{BackupInput, restore};
 pub use roles::Roles;
 pub use run::run;
 pub use secret::random_text;

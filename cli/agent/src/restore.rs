@@ -20,6 +20,15 @@ use crate::settings::NodeSettings;
 
 const DOING: &str = "restore the cluster";
 
+/// A backup of the cluster, with its passphrase.
+#[expect(missing_debug_implementations, reason = "a reader has none")]
+pub struct BackupInput<'a> {
+    /// The archive.
+    pub backup: &'a mut dyn Read,
+    /// None if the backup has no passphrase.
+    pub passphrase: Option<&'a Secret>,
+}
+
 /// Restores a backup, with its passphrase, into a directory that belongs to no node. `given` are the settings to save
 /// for the first start.
 ///
@@ -27,7 +36,7 @@ const DOING: &str = "restore the cluster";
 /// If the backup is damaged, the passphrase is wrong, or the directory cannot be written.
 pub async fn restore(
     directory: &NodeDirectory,
-    (backup, passphrase): (impl Read, Option<&Secret>),
+    BackupInput { backup, passphrase }: BackupInput<'_>,
     settings: NodeSettings,
     given: NodeSettings,
 ) -> Result<(), Error> {

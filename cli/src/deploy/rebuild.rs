@@ -3,7 +3,7 @@
 use common::api::applications::{REBUILD, RebuildRequest};
 use common::id::ApplicationName;
 
-use super::{DeployArguments, deploying, human, read_manifest, see_through};
+use super::{DeployArguments, StartedDeployment, deploying, human, read_manifest, see_through};
 use crate::access::GlobalArguments;
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
@@ -43,7 +43,11 @@ pub(super) async fn run(
     let deployed = see_through(
         connection,
         arguments,
-        (&name, &started, Some(&before)),
+        StartedDeployment {
+            application: &name,
+            started: &started,
+            before: Some(&before),
+        },
         &doing,
     )
     .await?;

@@ -7,7 +7,7 @@ use project::Approach;
 use super::{DeployArguments, deploying, find};
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
-use crate::manifest::{self, Manifest};
+use crate::manifest::{self, Manifest, RecognitionOptions};
 
 pub(super) fn read_manifest(
     arguments: &DeployArguments,
@@ -35,9 +35,15 @@ pub(super) fn read_manifest(
                 "--compose and --dockerfile are for projects without a manifest",
             ))
         }
-        Some(approach) => {
-            manifest::take(doing, directory, arguments.name.as_ref(), (&[], approach))
-        }
+        Some(approach) => manifest::take(
+            doing,
+            directory,
+            arguments.name.as_ref(),
+            RecognitionOptions {
+                runtimes: &[],
+                approach,
+            },
+        ),
         None => manifest::read(doing, path, arguments.name.as_ref()).or_else(|error| {
             // An existing application may not be built from the files that fit best. `fit_runtimes` finds out.
             if arguments.manifest.is_some() || !matches!(manifest::find(doing, directory), Ok(None))
@@ -48,7 +54,10 @@ pub(super) fn read_manifest(
                 doing,
                 directory,
                 arguments.name.as_ref(),
-                (&[], Approach::Language),
+                RecognitionOptions {
+                    runtimes: &[],
+                    approach: Approach::Language,
+                },
             )
             .map_err(|_| error)
         }),
@@ -75,7 +84,10 @@ pub(super) async fn fit_runtimes(
         &doing,
         &manifest.path,
         arguments.name.as_ref(),
-        (&runtimes, approach),
+        RecognitionOptions {
+            runtimes: &runtimes,
+            approach,
+        },
     )
 }
 

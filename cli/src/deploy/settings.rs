@@ -9,15 +9,17 @@ use project::ComposeSettings;
 
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
+use crate::manifest::Manifest;
 use crate::suggestion::typed_in;
 
 /// Imports the values that a new application lacks, and names the variables that still have none.
 pub(super) async fn import(
     connection: &Connection,
-    (name, before): (&ApplicationName, Option<&ApplicationView>),
-    wanted: &ComposeSettings,
+    manifest: &Manifest,
+    before: Option<&ApplicationView>,
     doing: &str,
 ) -> Result<(), CommandError> {
+    let (name, wanted) = (&manifest.checked.spec.application, &manifest.settings);
     if *wanted == ComposeSettings::default() {
         return Ok(());
     }

@@ -76,13 +76,26 @@ pub(super) async fn print(
     search: &LogSearch,
     is_shown: impl FnMut(&LogLine) -> bool,
 ) -> Result<(), CommandError> {
-    print_once(screen, (view, search), &mut BTreeSet::new(), is_shown).await
+    print_once(
+        screen,
+        ApplicationSearch { view, search },
+        &mut BTreeSet::new(),
+        is_shown,
+    )
+    .await
+}
+
+/// A search in the logs of one application.
+#[derive(Clone, Copy)]
+struct ApplicationSearch<'a> {
+    view: &'a ApplicationView,
+    search: &'a LogSearch,
 }
 
 /// The same, without the warnings that are in `warned`.
 async fn print_once(
     screen: &mut Screen<'_>,
-    (view, search): (&ApplicationView, &LogSearch),
+    ApplicationSearch { view, search }: ApplicationSearch<'_>,
     warned: &mut BTreeSet<String>,
     mut is_shown: impl FnMut(&LogLine) -> bool,
 ) -> Result<(), CommandError> {
@@ -148,7 +161,17 @@ pub(super) async fn follow_requests(
             }
             shown.insert((line.time, line.line.clone()))
         };
-        match print_once(screen, (view, &search), &mut warned, is_new).await {
+        match print_once(
+            screen,
+            ApplicationSearch {
+                view,
+                search: &search,
+            },
+            &mut warned,
+            is_new,
+        )
+        .await
+        {
             Err(error) if error.code == code::UNREACHABLE => continue,
             printed => printed?,
         }

@@ -53,7 +53,10 @@ pub(super) async fn restore(
     marked.map_err(|error| CommandError::file("begin the restore", &error))?;
     Ok(agent::restore(
         &directory,
-        (io::stdin().lock(), passphrase),
+        agent::BackupInput {
+            backup: &mut io::stdin().lock(),
+            passphrase,
+        },
         settings,
         given,
     )

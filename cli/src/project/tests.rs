@@ -158,7 +158,7 @@ fn folder(name: &str) -> PathBuf {
 
 /// All messages about a folder, and its manifest.
 fn said(name: &str) -> String {
-    match recognise(&folder(name), None, (&[], project::Approach::Language)) {
+    match recognise(&folder(name), None, &[], project::Approach::Language) {
         Err(unknown) => unknown.to_string(),
         Ok(taken) => {
             let text = &taken.manifest;

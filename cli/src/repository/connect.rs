@@ -115,7 +115,7 @@ pub(super) async fn run(
     if is_new {
         return Ok(());
     }
-    fetch(connection, (id, name), arguments.detach).await
+    fetch(connection, id, name, arguments.detach).await
 }
 
 /// True if the application is already connected to this address. Then its webhook and keys are kept.

@@ -86,7 +86,7 @@ pub(super) async fn run(
         let before = service.plan.map_or(KEEP, |plan| plan.keep);
         let keep = arguments.keep.unwrap_or(before);
         let plan = (hours > 0).then_some(BackupPlan { hours, keep });
-        return schedule(connection, names, plan, doing).await;
+        return schedule(connection, application.id, service.name, plan).await;
     }
     if let Some(number) = arguments.delete {
         let one = (application.id, service.name.clone(), number);
@@ -107,7 +107,12 @@ pub(super) async fn run(
         )
         .await;
     }
-    wait_for_backup(connection, (application.id, &service.name), &doing).await?;
+    wait_for_backup(
+        connection,
+        ServiceRef::new(application.id, &service.name),
+        &doing,
+    )
+    .await?;
     let accepted = match &arguments.adopt {
         None => client.change(&BACK_UP, names, &(), Some(&key)).await,
         Some(object) => {
@@ -122,7 +127,7 @@ pub(super) async fn run(
     let accepted = accepted.map_err(connection.failed(doing.clone()))?;
     let service = follow(
         connection,
-        (application.id, &service.name),
+        ServiceRef::new(application.id, &service.name),
         accepted,
         &doing,
     )
@@ -153,11 +158,12 @@ pub(super) fn describe_newest(service: &ServiceView) -> String {
 
 async fn schedule(
     connection: &Connection,
-    names: (ApplicationId, ServiceName),
+    application: ApplicationId,
+    service: ServiceName,
     plan: Option<BackupPlan>,
-    doing: String,
 ) -> Result<(), CommandError> {
-    let service = names.1.clone();
+    let doing = format!("schedule the backups of `{service}`");
+    let names = (application, service.clone());
     let request = PlanRequest { plan };
     connection.change(&PLAN, names, &request, &doing).await?;
     connection.output.result(&plan, |plan| match plan {
@@ -173,19 +179,25 @@ async fn schedule(
 /// Makes a backup that is kept for a week, and returns its number.
 pub(super) async fn make_temporary(
     connection: &Connection,
-    (application, service): (ApplicationId, &ServiceName),
+    application: ApplicationId,
+    service: &ServiceName,
     occasion: BackupOccasion,
 ) -> Result<u64, CommandError> {
     let doing = format!("back up `{service}`");
-    wait_for_backup(connection, (application, service), &doing).await?;
+    wait_for_backup(connection, ServiceRef::new(application, service), &doing).await?;
     let names = (application, service.clone());
     let request = TemporaryRequest { occasion };
     let accepted = connection
         .change(&TEMPORARY, names, &request, &doing)
         .await?;
-    let backups = follow(connection, (application, service), accepted, &doing)
-        .await?
-        .backups;
+    let backups = follow(
+        connection,
+        ServiceRef::new(application, service),
+        accepted,
+        &doing,
+    )
+    .await?
+    .backups;
     let made = backups
         .iter()
         .filter(|backup| backup.occasion == Some(occasion));
@@ -193,10 +205,26 @@ pub(super) async fn make_temporary(
     number.ok_or_else(|| CommandError::new(code::FAILED, doing, "the backup was deleted"))
 }
 
+/// A service of an application.
+#[derive(Clone, Copy)]
+pub(crate) struct ServiceRef<'a> {
+    pub(crate) application: ApplicationId,
+    pub(crate) service: &'a ServiceName,
+}
+
+impl<'a> ServiceRef<'a> {
+    pub(crate) fn new(application: ApplicationId, service: &'a ServiceName) -> Self {
+        Self {
+            application,
+            service,
+        }
+    }
+}
+
 /// Waits for a backup that is being made, such as the nightly one, because a service does one thing at a time.
 pub(super) async fn wait_for_backup(
     connection: &Connection,
-    names: (ApplicationId, &ServiceName),
+    names: ServiceRef<'_>,
     doing: &str,
 ) -> Result<(), CommandError> {
     let is_idle = |service: &ServiceView| service.under_way != Some(OrderView::BackUp);
@@ -224,12 +252,12 @@ pub(super) async fn show_job(
 /// Waits until a task is done. It continues even if this command is interrupted.
 pub(crate) async fn follow(
     connection: &Connection,
-    names: (ApplicationId, &ServiceName),
+    names: ServiceRef<'_>,
     accepted: OrderAccepted,
     doing: &str,
 ) -> Result<ServiceView, CommandError> {
     let at = accepted.at.as_ref();
-    let names = at.map_or(names, |at| (at.application, &at.service));
+    let names = at.map_or(names, |at| ServiceRef::new(at.application, &at.service));
     let has_ended = |service: &ServiceView| {
         let ended = service.ended.as_ref();
         ended.is_some_and(|ended| ended.order >= accepted.order)
@@ -247,7 +275,10 @@ pub(crate) async fn follow(
 
 pub(super) async fn wait_until(
     connection: &Connection,
-    (application, service): (ApplicationId, &ServiceName),
+    ServiceRef {
+        application,
+        service,
+    }: ServiceRef<'_>,
     doing: &str,
     is_reached: impl Fn(&ServiceView) -> bool,
 ) -> Result<ServiceView, CommandError> {

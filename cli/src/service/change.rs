@@ -165,7 +165,8 @@ pub(super) async fn delete(
     let has_backup = !no_backup && view.is_some_and(has_final_backup) && {
         let made = make_temporary(
             connection,
-            (application.id, service),
+            application.id,
+            service,
             BackupOccasion::Deletion,
         );
         match made.await {

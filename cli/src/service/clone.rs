@@ -6,7 +6,7 @@ use common::id::{ApplicationName, ServiceName, WorkspaceStub};
 
 use super::backup::make_temporary;
 use super::choose;
-use super::restore::{Service, order, replace};
+use super::restore::{BackupRef, RestoreTarget, Service, order, replace};
 use crate::confirm;
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
@@ -91,15 +91,25 @@ pub(super) async fn run(
         // The question is about the direction, so the answer names the application that loses its data.
         confirm::ask(&happens, &to, &doing, &sure)?;
     }
-    let backup = make_temporary(connection, (source.0.id, &of.name), BackupOccasion::Clone).await?;
+    let backup = make_temporary(connection, source.0.id, &of.name, BackupOccasion::Clone).await?;
     let done = format!("Cloned `{}` of `{from}`", of.name);
-    replace(connection, &target, (&source, backup), &done).await
+    replace(
+        connection,
+        &target,
+        BackupRef {
+            source: &source,
+            backup,
+        },
+        &done,
+    )
+    .await
 }
 
 /// Replaces the data of an application's services with that of another's, which have the same names.
 pub(crate) async fn copy_data(
     connection: &Connection,
-    (source, services): (&ApplicationView, &[&ServiceView]),
+    source: &ApplicationView,
+    services: &[&ServiceView],
     target: &ApplicationView,
 ) -> Result<(), CommandError> {
     for ServiceView { name, .. } in services {
@@ -107,9 +117,7 @@ pub(crate) async fn copy_data(
             .progress
             .line(&format!("copying the data of `{name}`"));
         let request = RestoreRequest {
-            backup: Some(
-                make_temporary(connection, (source.id, name), BackupOccasion::Clone).await?,
-            ),
+            backup: Some(make_temporary(connection, source.id, name, BackupOccasion::Clone).await?),
             of: Some(Origin {
                 application: source.id,
                 service: name.clone(),
@@ -118,7 +126,10 @@ pub(crate) async fn copy_data(
         };
         order(
             connection,
-            (target, name),
+            RestoreTarget {
+                application: target,
+                service: name,
+            },
             &request,
             &format!("copy the data of `{name}`"),
         )

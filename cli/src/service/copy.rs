@@ -7,7 +7,7 @@ use common::id::ServiceName;
 use serde_json::json;
 use service_tools::ClientTask;
 
-use super::restore::{Service, order};
+use super::restore::{RestoreTarget, Service, order};
 use super::{ServiceTarget, enter, enter_with};
 use crate::connection::Connection;
 use crate::error::{CommandError, code};
@@ -29,7 +29,16 @@ pub(super) async fn make(
         copy: Some(name.clone()),
         ..RestoreRequest::default()
     };
-    order(connection, (application, &service.name), &request, &doing).await?;
+    order(
+        connection,
+        RestoreTarget {
+            application,
+            service: &service.name,
+        },
+        &request,
+        &doing,
+    )
+    .await?;
     let typed = typed_application(application);
     connection.output.result(&json!({ "backup": backup, "copy": name }), |_| {
         format!(
@@ -94,7 +103,7 @@ pub(super) async fn shell(
         service: Some(service.name.clone()),
     };
     let options = ["--with", &copy.order.to_string()];
-    enter_with(connection, &target, (ClientTask::Shell, &options)).await
+    enter_with(connection, &target, ClientTask::Shell, &options).await
 }
 
 fn copies(application: &ApplicationView) -> Vec<(&ServiceView, &BackupView, &CopyView)> {

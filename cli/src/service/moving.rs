@@ -4,7 +4,7 @@ use clap::Args;
 use common::api::services::{MOVE, MoveRequest};
 use serde_json::json;
 
-use super::backup::{follow, show_job};
+use super::backup::{ServiceRef, follow, show_job};
 use super::{ServiceTarget, find};
 use crate::confirm;
 use crate::connection::Connection;
@@ -52,7 +52,13 @@ pub(super) async fn run(
     let body = MoveRequest { node: to };
     let accepted = connection.change(&MOVE, names, &body, &doing).await?;
     show_job(connection, accepted.job, &doing).await?;
-    follow(connection, (application.id, name), accepted, &doing).await?;
+    follow(
+        connection,
+        ServiceRef::new(application.id, name),
+        accepted,
+        &doing,
+    )
+    .await?;
     connection.output.result(&json!({ "node": to }), |_| {
         format!("Moved `{name}` to node {to}.")
     })

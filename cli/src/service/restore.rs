@@ -13,7 +13,7 @@ use common::id::ServiceName;
 use common::manifest::service::FILESYSTEM;
 use serde_json::json;
 
-use super::backup::{follow, show_job, wait_for_backup};
+use super::backup::{ServiceRef, follow, show_job, wait_for_backup};
 use super::{ServiceTarget, choose, copy, find, recover, upload};
 use crate::confirm;
 use crate::connection::Connection;
@@ -118,7 +118,16 @@ pub(super) async fn run(
         Some(copy) => format!("Swapped the copy `{}`", copy.name),
         None => format!("Restored backup {}", backup.number),
     };
-    replace(connection, &target, (&source, backup.number), &restored).await
+    replace(
+        connection,
+        &target,
+        BackupRef {
+            source: &source,
+            backup: backup.number,
+        },
+        &restored,
+    )
+    .await
 }
 
 /// Restores lost data from the source that the cluster chooses.
@@ -148,7 +157,10 @@ async fn recover_lost(
     }
     let after = order(
         connection,
-        (application, name),
+        RestoreTarget {
+            application,
+            service: name,
+        },
         &RestoreRequest::default(),
         &action,
     )
@@ -232,11 +244,21 @@ async fn choose_backup(
     }
 }
 
+/// A backup of a service.
+#[derive(Clone, Copy)]
+pub(super) struct BackupRef<'a> {
+    pub(super) source: &'a Service,
+    pub(super) backup: u64,
+}
+
 /// Replaces the data of a service with a backup, which may be that of another one. `done` begins the message.
 pub(super) async fn replace(
     connection: &Connection,
     (application, service): &Service,
-    ((source, of), backup): (&Service, u64),
+    BackupRef {
+        source: (source, of),
+        backup,
+    }: BackupRef<'_>,
     done: &str,
 ) -> Result<(), CommandError> {
     let name = &service.name;
@@ -250,7 +272,16 @@ pub(super) async fn replace(
         of: (source.id != application.id || of.name != *name).then_some(origin),
         ..RestoreRequest::default()
     };
-    let after = order(connection, (application, name), &request, &doing).await?;
+    let after = order(
+        connection,
+        RestoreTarget {
+            application,
+            service: name,
+        },
+        &request,
+        &doing,
+    )
+    .await?;
 
     let replaced = replaced(&after).filter(|number| Some(*number) != replaced(service));
     let result =
@@ -264,19 +295,35 @@ pub(super) async fn replace(
     })
 }
 
+/// The service whose data is replaced.
+#[derive(Clone, Copy)]
+pub(crate) struct RestoreTarget<'a> {
+    pub(crate) application: &'a ApplicationView,
+    pub(crate) service: &'a ServiceName,
+}
+
 /// Orders a restore, and returns the service when that is done.
 pub(crate) async fn order(
     connection: &Connection,
-    (application, service): (&ApplicationView, &ServiceName),
+    RestoreTarget {
+        application,
+        service,
+    }: RestoreTarget<'_>,
     request: &RestoreRequest,
     doing: &str,
 ) -> Result<ServiceView, CommandError> {
-    wait_for_backup(connection, (application.id, service), doing).await?;
+    wait_for_backup(connection, ServiceRef::new(application.id, service), doing).await?;
     let names = (application.id, service.clone());
     let accepted = connection.change(&RESTORE, names, request, doing).await?;
     let job = accepted.job;
     show_job(connection, job, doing).await?;
-    let after = follow(connection, (application.id, service), accepted, doing).await?;
+    let after = follow(
+        connection,
+        ServiceRef::new(application.id, service),
+        accepted,
+        doing,
+    )
+    .await?;
     let has_new_files = after.is_used
         && request.copy.is_none()
         && after.kind.as_ref().unwrap_or(&after.plugin).as_str() == FILESYSTEM;

@@ -6,7 +6,7 @@ use common::api::backups::{BACK_UP_SET, RESTORE_SET, RestoreSetRequest, SetAccep
 use common::id::ApplicationName;
 use futures_util::future::{join_all, try_join_all};
 
-use super::backup::{describe_newest, follow, show_job, wait_for_backup};
+use super::backup::{ServiceRef, describe_newest, follow, show_job, wait_for_backup};
 use super::restore::{RestoreArguments, describe_restore};
 use crate::confirm;
 use crate::connection::{Connection, idempotency_key};
@@ -129,7 +129,12 @@ async fn wait_for_backups(
     action: &str,
 ) -> Result<(), CommandError> {
     for service in &application.services {
-        wait_for_backup(connection, (application.id, &service.name), action).await?;
+        wait_for_backup(
+            connection,
+            ServiceRef::new(application.id, &service.name),
+            action,
+        )
+        .await?;
     }
     Ok(())
 }
@@ -145,7 +150,7 @@ async fn finish(
         let action = format!("{verb} `{service}` of `{}`", application.name);
         follow(
             connection,
-            (application.id, service),
+            ServiceRef::new(application.id, service),
             order.clone(),
             &action,
         )

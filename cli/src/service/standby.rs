@@ -9,7 +9,7 @@ use common::api::standby::{SET, StandbyRequest};
 use heart::server::LeasedPrimary;
 use serde_json::json;
 
-use super::backup::wait_until;
+use super::backup::{ServiceRef, wait_until};
 use super::{ServiceTarget, find};
 use crate::configuration::flags::ConfigurationArguments;
 use crate::connection::Connection;
@@ -65,9 +65,14 @@ pub(super) async fn run(
             .as_ref()
             .is_none_or(|one| one.is_in_sync || one.trouble.is_some())
     };
-    let standby = wait_until(connection, (application.id, name), &doing, has_ended)
-        .await?
-        .standby;
+    let standby = wait_until(
+        connection,
+        ServiceRef::new(application.id, name),
+        &doing,
+        has_ended,
+    )
+    .await?
+    .standby;
     if let Some(why) = standby
         .as_ref()
         .filter(|one| !one.is_in_sync)

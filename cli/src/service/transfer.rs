@@ -68,7 +68,7 @@ pub(super) async fn back_up_first(
         return Ok(());
     };
     let (name, typed) = (&service.name, typed_application(&application));
-    let made = make_temporary(connection, (application.id, name), BackupOccasion::Import).await;
+    let made = make_temporary(connection, application.id, name, BackupOccasion::Import).await;
     connection.progress.clear();
     connection.progress.line(&match made {
         Ok(number) => format!(
@@ -135,7 +135,7 @@ pub(super) async fn import(
             if database(kind).is_some_and(|kind| kind.imports_beside) && is_dump(&beginning()) =>
         {
             let names = (application.id, service.name.clone());
-            return import_beside(connection, target, names)
+            return import_beside(connection, target, names.0, names.1)
                 .await
                 .map(|()| done());
         }
@@ -156,7 +156,8 @@ pub(super) async fn import(
 async fn import_beside(
     connection: &Connection,
     target: &ServiceTarget,
-    (application, service): (ApplicationId, ServiceName),
+    application: ApplicationId,
+    service: ServiceName,
 ) -> Result<(), CommandError> {
     let client = &connection.client;
     let doing = format!("import into `{service}` of `{}`", target.application);
@@ -170,7 +171,7 @@ async fn import_beside(
         begun => begun.map_err(connection.failed(&doing))?,
     };
     let options = ["--database", &begun.database];
-    let loaded = enter_with(connection, target, (ClientTask::Import, &options)).await;
+    let loaded = enter_with(connection, target, ClientTask::Import, &options).await;
     let import = (application, service, begun.number);
     let key = idempotency_key()?;
     if let Err(error) = loaded {

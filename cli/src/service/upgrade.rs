@@ -3,7 +3,7 @@
 use clap::Args;
 use common::api::upgrades::{DELETE_OLD_DATA, UPGRADE, UpgradeRequest, UpgradeView};
 
-use super::backup::follow;
+use super::backup::{ServiceRef, follow};
 use super::{ServiceTarget, find};
 use crate::confirm;
 use crate::connection::Connection;
@@ -71,7 +71,13 @@ pub(super) async fn run(
         undo: arguments.undo,
     };
     let accepted = connection.change(&UPGRADE, names, &request, &doing).await?;
-    follow(connection, (application.id, name), accepted, &doing).await?;
+    follow(
+        connection,
+        ServiceRef::new(application.id, name),
+        accepted,
+        &doing,
+    )
+    .await?;
     let (_, upgraded) = find(connection, target, &doing).await?;
     connection
         .output

@@ -37,7 +37,7 @@ pub(crate) async fn run(
         return Err(error.next("`pm cluster status` says what to do"));
     }
     let uploader = Uploader::new(arguments.ssh_config.clone())?;
-    let mut servers = reach_all(connection, &uploader, (&before, arguments))?;
+    let mut servers = reach_all(connection, &uploader, &before, arguments)?;
     servers.retain(|(_, server)| !server.is_up_to_date());
     check_direction(&before, &servers)?;
     note_progress(connection, Some(&expected))?;
@@ -105,7 +105,8 @@ fn note_progress(
 fn reach_all<'a>(
     connection: &Connection,
     uploader: &'a Uploader,
-    (health, arguments): (&ClusterHealth, &UpgradeArguments),
+    health: &ClusterHealth,
+    arguments: &UpgradeArguments,
 ) -> Result<Vec<(NodeId, Server<'a>)>, CommandError> {
     let reach = |destination| {
         let server = uploader.reach(destination, &connection.progress)?;

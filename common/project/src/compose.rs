@@ -79,7 +79,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
         None => return,
     };
     let services = services_of(&root);
-    add_images(source, (file, services), draft);
+    add_images(source, file, services, draft);
     let image = draft
         .processes
         .iter()
@@ -114,9 +114,9 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
                 ));
             }
         }
-        add_service((name, service), image.as_ref(), &why, draft);
+        add_service(NamedService { name, service }, image.as_ref(), &why, draft);
     }
-    settle_web((file, services), image, draft);
+    settle_web(file, services, image, draft);
 }
 
 /// Adds only the databases of the file, if it exists.
@@ -125,7 +125,7 @@ pub(super) fn add_databases(source: &Source<'_>, draft: &mut Draft) {
         return;
     };
     if let Ok(root) = root {
-        add_images(source, (file, services_of(&root)), draft);
+        add_images(source, file, services_of(&root), draft);
     }
     draft.notice(format!(
         "only the databases of {file} are used: `pm deploy --compose` runs all of its services"
@@ -133,7 +133,7 @@ pub(super) fn add_databases(source: &Source<'_>, draft: &mut Draft) {
 }
 
 /// Makes sure that the workers do not run without the service that gets the requests.
-fn settle_web((file, services): (&str, &[Entry]), image: Option<Process>, draft: &mut Draft) {
+fn settle_web(file: &str, services: &[Entry], image: Option<Process>, draft: &mut Draft) {
     let public = services
         .iter()
         .find(|entry| entry.value.get("build").is_some() && is_public(&entry.value));
@@ -161,7 +161,7 @@ pub(super) fn add_waiting_workers(draft: &mut Draft) {
 }
 
 /// Adds the databases, with the variables by which the project's own services find them, and reports other images.
-fn add_images(source: &Source<'_>, (file, services): (&str, &[Entry]), draft: &mut Draft) {
+fn add_images(source: &Source<'_>, file: &str, services: &[Entry], draft: &mut Draft) {
     let (built, others): (Vec<&Entry>, Vec<&Entry>) = services
         .iter()
         .partition(|entry| entry.value.get("build").is_some());
@@ -237,8 +237,15 @@ fn is_public(service: &Node) -> bool {
     service.get("ports").is_some() || service.get("expose").is_some()
 }
 
+/// A service of the compose file.
+#[derive(Clone, Copy)]
+struct NamedService<'a> {
+    name: &'a str,
+    service: &'a Node,
+}
+
 fn add_service(
-    (name, service): (&str, &Node),
+    NamedService { name, service }: NamedService<'_>,
     image: Option<&Process>,
     why: &str,
     draft: &mut Draft,

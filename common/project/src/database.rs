@@ -103,7 +103,7 @@ impl Database {
                 .find_map(|end| variable.strip_suffix(end))
                 && self.is_host(value.split(':').next())
             {
-                self.adopt_parts((variable, value), prefix, variables);
+                self.adopt_parts(variable, value, prefix, variables);
             }
         }
         self.is_used |= !self.env.is_empty();
@@ -115,7 +115,8 @@ impl Database {
 
     fn adopt_parts(
         &mut self,
-        (host, value): (&str, &str),
+        host: &str,
+        value: &str,
         prefix: &str,
         variables: &[(String, Option<String>)],
     ) {

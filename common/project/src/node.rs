@@ -94,7 +94,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     if draft.lacks_processes() {
         add_start(source, draft, &package);
     }
-    add_cleanup(source, draft, (&package, &manager));
+    add_cleanup(source, draft, &package, &manager);
     true
 }
 
@@ -140,11 +140,7 @@ fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value) {
 }
 
 /// Removes the packages that only the build needs, and adds the package manager if the application calls it.
-fn add_cleanup(
-    source: &Source<'_>,
-    draft: &mut Draft,
-    (package, manager): (&Value, &PackageManager),
-) {
+fn add_cleanup(source: &Source<'_>, draft: &mut Draft, package: &Value, manager: &PackageManager) {
     let commands = draft
         .processes
         .iter()

@@ -53,7 +53,7 @@ impl VersionSource {
             });
         let wishes: Vec<(String, &str)> = wishes.collect();
         if !source.runtimes.is_empty() {
-            return self.among_offered(source, draft, (&wishes, why));
+            return self.among_offered(source, draft, &wishes, why);
         }
         let Some((asked, file)) = wishes.into_iter().next() else {
             return Language::latest(self.plugin, why);
@@ -74,7 +74,8 @@ impl VersionSource {
         &self,
         source: &Source<'_>,
         draft: &mut Draft,
-        (wishes, why): (&[(String, &str)], &str),
+        wishes: &[(String, &str)],
+        why: &str,
     ) -> Language {
         let offered = source
             .runtimes

@@ -63,7 +63,7 @@ impl Shared {
         {
             let target = collected.join(source.key());
             if let ImageSource::Registry { reference, digest } = source {
-                let pulling = pull((reference, digest.as_deref()), &registries, &target);
+                let pulling = pull(reference, digest.as_deref(), &registries, &target);
                 let pulling = tokio::time::timeout(assigned.timeout.duration(), pulling);
                 let why = match cancelled
                     .run_until_cancelled(pulling)
@@ -168,7 +168,8 @@ impl Shared {
 
 /// Downloads an image to a new directory.
 async fn pull(
-    (name, digest): (&str, Option<&str>),
+    name: &str,
+    digest: Option<&str>,
     registries: &[RegistryAccess],
     target: &Path,
 ) -> Result<(), RegistryError> {

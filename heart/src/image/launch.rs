@@ -89,24 +89,19 @@ impl Shared {
             let failed = |error| unusable(image, &error);
             let config = saved_config(process.directory).map_err(failed)?;
             ports.all.extend(config.ports());
-            let home = enter(process, (image, &config), sandbox).map_err(failed)?;
+            let home = enter(process, image, &config, sandbox).map_err(failed)?;
             set_variables(process, &config, home, environment);
             self.add_volumes(process, image, sandbox).await?;
             launch = Some(program(image, &config, own.or(process.port)).map_err(failed)?);
         }
         if let Some(network) = process.network {
-            self.add_network(
-                sandbox,
-                network,
-                (process.instance, process.directory),
-                &ports,
-            )
-            .map_err(|error| {
-                failure(
-                    FailureCode::LaunchFailed,
-                    format!("could not set up its network: {error}"),
-                )
-            })?;
+            self.add_network(sandbox, network, process, &ports)
+                .map_err(|error| {
+                    failure(
+                        FailureCode::LaunchFailed,
+                        format!("could not set up its network: {error}"),
+                    )
+                })?;
         }
         Ok(launch)
     }
@@ -173,7 +168,8 @@ impl ContainedProcess<'_> {
 /// Makes the image the root of a sandbox. Returns the home directory of its user.
 fn enter(
     process: &ContainedProcess<'_>,
-    (image, config): (&ImageSpec, &ImageConfig),
+    image: &ImageSpec,
+    config: &ImageConfig,
     sandbox: &mut Sandbox,
 ) -> io::Result<String> {
     let tree = ImageTree::open(&process.directory.tree_or_code(), None, Limits::default())?;

@@ -387,7 +387,12 @@ async fn accept(pages: &Rc<Pages>, listener: TcpListener, shutdown: Cancellation
         };
         match accepted {
             Ok((stream, client, permit)) => {
-                serve_connection(pages, &graceful, (stream, client), permit);
+                serve_connection(
+                    pages,
+                    &graceful,
+                    AcceptedConnection { stream, client },
+                    permit,
+                );
             }
             // Out of descriptors or memory. The connection stays in the queue until a later attempt.
             Err(_) => wait_a_little(&shutdown).await,
@@ -404,10 +409,16 @@ async fn wait_a_little(shutdown: &CancellationToken) {
     drop(tokio::time::timeout(PAUSE, shutdown.cancelled()).await);
 }
 
+/// A connection and its client's address.
+struct AcceptedConnection {
+    stream: TcpStream,
+    client: IpAddr,
+}
+
 fn serve_connection(
     pages: &Rc<Pages>,
     graceful: &GracefulShutdown,
-    (stream, client): (TcpStream, IpAddr),
+    AcceptedConnection { stream, client }: AcceptedConnection,
     permit: OwnedSemaphorePermit,
 ) {
     // This fails only if the connection is already closed, which is noticed soon.

@@ -1,5 +1,6 @@
 //! End-to-end stories: what a user types, sends and sees, against a whole cluster on this machine.
 
+#[cfg(test)]
 mod architecture;
 #[cfg(test)]
 mod bad_deployments;

@@ -63,6 +63,13 @@ pub(crate) enum RetryPolicy {
     UntilSettled,
 }
 
+/// The method and the path of a request.
+#[derive(Clone, Copy)]
+struct RequestLine<'a> {
+    method: &'a Method,
+    path: &'a str,
+}
+
 impl Transport {
     /// Authenticates with a bearer token.
     pub(crate) fn with_token(
@@ -130,13 +137,22 @@ impl Transport {
         effort: RetryPolicy,
         build: impl Fn(RequestBuilder) -> RequestBuilder + Sync,
     ) -> Result<Response, Error> {
-        self.rounds(action, (&method, path), effort, &build).await
+        self.rounds(
+            action,
+            RequestLine {
+                method: &method,
+                path,
+            },
+            effort,
+            &build,
+        )
+        .await
     }
 
     async fn rounds(
         &self,
         action: &'static str,
-        target: (&Method, &str),
+        target: RequestLine<'_>,
         effort: RetryPolicy,
         build: BuildRequest<'_>,
     ) -> Result<Response, Error> {
@@ -162,7 +178,7 @@ impl Transport {
     async fn round(
         &self,
         action: &'static str,
-        (method, path): (&Method, &str),
+        RequestLine { method, path }: RequestLine<'_>,
         effort: RetryPolicy,
         build: BuildRequest<'_>,
     ) -> Result<Response, Error> {

@@ -3,7 +3,8 @@
 use common::api::{ApplicationView, InstanceTypeView, InstanceView, VersionView};
 use common::id::NodeId;
 use common::instance::InstanceState;
-use common::time::Timestamp;
+use common::size::ByteSize;
+use common::time::{Span, Timestamp, latency};
 use maud::{Markup, html};
 use serde::Serialize;
 
@@ -218,9 +219,9 @@ mod tests {
 
     #[test]
     fn figures_are_short() {
-        assert_eq!(ByteSize(512), "512 B");
-        assert_eq!(ByteSize(700 * 1024 * 1024), "700 MB");
-        assert_eq!(ByteSize(3 << 40), "3 TB");
+        assert_eq!(ByteSize(512).to_string(), "512 B");
+        assert_eq!(ByteSize(700 * 1024 * 1024).to_string(), "700 MB");
+        assert_eq!(ByteSize(3 << 40).to_string(), "3 TB");
         assert_eq!(latency(420), "< 1 ms");
         assert_eq!(latency(12_345), "12 ms");
         assert_eq!(latency(1_250_000), "1.2 s");

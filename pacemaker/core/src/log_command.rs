@@ -118,7 +118,8 @@ impl AuditNote {
     /// About an application that need not exist yet. None without its workspace.
     pub(crate) fn named(
         state: &State,
-        (workspace, name): (&WorkspaceStub, &ApplicationName),
+        workspace: &WorkspaceStub,
+        name: &ApplicationName,
         text: String,
     ) -> Option<Self> {
         let place = state.place_of_deployment(workspace, name)?;

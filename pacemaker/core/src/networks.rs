@@ -23,13 +23,25 @@ use crate::transition::Transition;
 /// The port under which a type is reached if it does not name one.
 const HTTP_PORT: u16 = 80;
 
+/// An instance type with its release and application.
+#[derive(Clone, Copy)]
+pub(crate) struct TypeRef<'a> {
+    pub(crate) application: &'a Application,
+    pub(crate) version: &'a Version,
+    pub(crate) spec: &'a InstanceTypeSpec,
+}
+
 impl State {
     /// The network of a process of a type on a node; none if it uses the machine's. Marks the credentials whose
     /// addresses only work by name there.
     pub(crate) fn network_of(
         &self,
         node: NodeId,
-        (application, version, spec): (&Application, &Version, &InstanceTypeSpec),
+        TypeRef {
+            application,
+            version,
+            spec,
+        }: TypeRef<'_>,
         credentials: &mut ServiceCredentials,
     ) -> Option<AssignedNetwork> {
         if !(spec.wants_network() || version.has_failover())

@@ -14,7 +14,7 @@ use pacemaker_core::records::backups::{Backup, BackupLocation};
 
 use super::{Attempt, BackupKeeper};
 use crate::services::Content;
-use crate::task::{LOST, RunningTask, TaskEvent, keep_last};
+use crate::task::{ClientRequest, LOST, RunningTask, TaskEvent, keep_last};
 
 /// The only task that runs on the target of a move before that has the files.
 pub(super) const RECEIVE: &str = "receive";
@@ -36,9 +36,15 @@ impl BackupKeeper {
         let (task, flags) = task.split_at(1);
         let words = [&["service", "client"], task, &[due.service.as_str()], flags].concat();
         let words = words.into_iter().map(str::to_owned);
-        let begun =
-            self.one_offs
-                .run_client((due.application, purpose), tried, words.collect(), input);
+        let begun = self.one_offs.run_client(
+            ClientRequest {
+                application: due.application,
+                purpose,
+            },
+            tried,
+            words.collect(),
+            input,
+        );
         begun
             .await
             .map_err(|error| io::Error::new(io::ErrorKind::NotConnected, error.to_string()))

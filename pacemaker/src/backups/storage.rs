@@ -93,7 +93,8 @@ impl BackupKeeper {
     /// Stores a file that a user uploads, and returns the command that makes it a backup.
     pub(crate) async fn store_upload(
         &self,
-        (application, service): (ApplicationId, ServiceName),
+        application: ApplicationId,
+        service: ServiceName,
         bytes: Content,
     ) -> io::Result<AddUpload> {
         let due = DueBackup {

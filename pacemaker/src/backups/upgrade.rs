@@ -18,6 +18,7 @@ use pacemaker_core::services::UpgradeOutcome;
 use super::{BackupKeeper, PAUSE, TRIES};
 use crate::duties::{AttemptOutcome, Duty};
 use crate::services;
+use crate::task::ClientRequest;
 
 /// The exit code of a task that has failed, as opposed to one that was killed.
 const TASK_FAILED: u8 = 1;
@@ -166,7 +167,10 @@ impl BackupKeeper {
         let words = words.chain(numbers.iter().map(u64::to_string)).collect();
         let mut tried = Vec::new();
         let begun = self.one_offs.run_client(
-            (server, ClientPurpose::Files),
+            ClientRequest {
+                application: server,
+                purpose: ClientPurpose::Files,
+            },
             &mut tried,
             words,
             stream::empty(),

@@ -25,6 +25,7 @@ use pacemaker_core::records::certificates::DnsZone;
 use reqwest::{Client, Method, StatusCode};
 use serde_json::{Value, json};
 
+use super::dns::rfc2136::NameServer;
 use crate::context::ClusterContext;
 use crate::hook;
 use crate::sealing::Sealer;
@@ -159,7 +160,19 @@ impl Zone {
                 server,
                 key_id,
                 algorithm,
-            } => rfc2136::change(self, (server, key_id, algorithm), change, record).await,
+            } => {
+                rfc2136::change(
+                    self,
+                    NameServer {
+                        server,
+                        key_id,
+                        algorithm,
+                    },
+                    change,
+                    record,
+                )
+                .await
+            }
         };
         let provider = self.provider.name();
         changed.map_err(|error| io::Error::other(format!("{provider}: {error}")))

@@ -93,7 +93,8 @@ impl ClusterBackup {
             let size = file.size();
             copy_package(
                 &mut file,
-                (package.ok_or(BackupError::Changed)?, size),
+                package.ok_or(BackupError::Changed)?,
+                size,
                 directory,
             )?;
         };
@@ -208,7 +209,8 @@ fn small_file<R: Read>(file: NextFile<'_, R>, name: &str) -> Result<Vec<u8>, Bac
 
 fn copy_package(
     input: &mut impl Read,
-    (digest, size): (Digest, u64),
+    digest: Digest,
+    size: u64,
     directory: Option<&Path>,
 ) -> Result<(), BackupError> {
     let path = directory.map(|directory| package_path(directory, &digest));

@@ -100,7 +100,7 @@ impl Caller {
                 job: None,
                 is_delegated: false,
             };
-            let begun = self.begin(node, &run, (&leave, &over)).await;
+            let begun = self.begin(node, &run, &leave, &over).await;
             match (begun, leave.given.get()) {
                 (Ok(answer), _) => {
                     let line = format!("> {command}\n");
@@ -126,7 +126,8 @@ impl Caller {
         &self,
         node: NodeId,
         run: &HeartRun,
-        (leave, over): (&Arc<StartPermission>, &CancellationToken),
+        leave: &Arc<StartPermission>,
+        over: &CancellationToken,
     ) -> Result<Response, NotRun> {
         let crash = self.crash;
         let leave = Arc::clone(leave);

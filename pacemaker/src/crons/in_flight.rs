@@ -89,7 +89,7 @@ impl InFlight {
 
     /// Starts an attempt.
     pub(super) fn begin(&mut self, attempt: Attempt) {
-        let of = (attempt.call.run, attempt.call.attempt);
+        let (run, number) = (attempt.call.run, attempt.call.attempt);
         let (caller, reporter) = (self.caller.clone(), self.reporter.clone());
         let metrics = self.metrics.clone();
         let (stop, stopped) = oneshot::channel();
@@ -98,13 +98,14 @@ impl InFlight {
                 reporter.report(report).await;
             }
         };
-        self.spawn(of, Some(stop), performing);
+        self.spawn(run, number, Some(stop), performing);
     }
 
     /// Adds a task. A later attempt of the same run replaces an earlier one.
     fn spawn(
         &mut self,
-        (run, attempt): (RunId, u32),
+        run: RunId,
+        attempt: u32,
         stop: Option<oneshot::Sender<Stop>>,
         work: impl Future<Output = ()> + Send + 'static,
     ) {
@@ -164,7 +165,7 @@ impl InFlight {
             };
             let reporter = self.reporter.clone();
             let telling = async move { reporter.report(report).await };
-            self.spawn((run, attempt), None, telling);
+            self.spawn(run, attempt, None, telling);
         }
     }
 

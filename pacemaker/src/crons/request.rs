@@ -54,7 +54,7 @@ pub(super) fn build(
         .header(SCHEDULED, origin.scheduled.to_string())
         .header(ATTEMPT, origin.attempt);
     if let Some(key) = &origin.key {
-        let signature = signature(key.reveal(), origin, (method, uri), now);
+        let signature = signature(key.reveal(), origin, RequestLine { method, uri }, now);
         request = request.header(SIGNATURE, signature);
     }
     if !matches!(*method, Method::GET | Method::HEAD) {
@@ -71,9 +71,21 @@ pub(super) fn build(
     request.body(Empty::new())
 }
 
+/// The method and the URI of a request.
+#[derive(Clone, Copy)]
+struct RequestLine<'a> {
+    method: &'a Method,
+    uri: &'a str,
+}
+
 /// `t=<unix seconds>,v1=<hex>`: an HMAC-SHA256 of `t`, method, URI, run, slot and attempt, each on a separate line as
 /// in the headers, without a final line feed. Its key is the text of `PM_CRON_KEY`.
-fn signature(key: &str, origin: &Origin, (method, uri): (&Method, &str), now: Timestamp) -> String {
+fn signature(
+    key: &str,
+    origin: &Origin,
+    RequestLine { method, uri }: RequestLine<'_>,
+    now: Timestamp,
+) -> String {
     let seconds = now.0 / 1_000;
     let signed = format!(
         "{seconds}\n{method}\n{uri}\n{}\n{}\n{}",

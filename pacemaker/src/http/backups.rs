@@ -96,7 +96,7 @@ async fn upload(
     let content = request.into_body().into_data_stream();
     let content = Box::pin(content.map_err(io::Error::other));
     let keeper = api.backups();
-    let stored = keeper.store_upload((application, service.clone()), content);
+    let stored = keeper.store_upload(application, service.clone(), content);
     let command = stored.await.map_err(|error| not_copied(&service, &error))?;
     let digest = command.content.digest.clone();
     propose_as(&api, &caller, Command::AddUpload(command)).await?;
@@ -118,7 +118,7 @@ pub(super) async fn make_final(
     let command = make_for(BackupOccasion::Deletion, (application, service.clone()));
     propose_as(api, caller, command).await?;
     let order = last_order(api, application, &service).order;
-    wait_for_order(api, (application, &service), order).await
+    wait_for_order(api, application, &service, order).await
 }
 
 fn make_for(occasion: BackupOccasion, (application, service): Service) -> Command {
@@ -163,7 +163,8 @@ pub(super) fn last_order(
 /// Waits until an order has ended, and returns its failure. The order continues even if the client disconnects.
 pub(super) async fn wait_for_order(
     api: &Api,
-    (application, service): (ApplicationId, &ServiceName),
+    application: ApplicationId,
+    service: &ServiceName,
     order: u64,
 ) -> ApiResult<()> {
     let mut changes = api.replica.changes();

@@ -18,6 +18,7 @@ use pacemaker_core::State;
 use pacemaker_core::command::{Command, Deploy, Deployed, Outcome};
 use pacemaker_core::records::people::Scope;
 
+use super::suggested_services::NewRelease;
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::Call;
@@ -151,7 +152,8 @@ fn current(api: &Api, application: ApplicationId) -> ApiResult<Deployed> {
 /// Refuses a source and a manifest that are those of the current version.
 fn check_changed(
     state: &State,
-    (workspace, name): (&WorkspaceStub, &ApplicationName),
+    workspace: &WorkspaceStub,
+    name: &ApplicationName,
     what: &Deployed,
 ) -> ApiResult<()> {
     let application = state.deployed_to(workspace, name);
@@ -192,18 +194,14 @@ async fn read_manifest(text: &str) -> ApiResult<Checked> {
 
 /// Checks the manifest, and proposes the deployment.
 async fn deploy(api: &Api, caller: &Caller, key: Key, order: Deployment) -> ApiResult<JobStarted> {
-    let Deployment {
-        workspace,
-        what,
-        options,
-    } = order;
+    let (workspace, what, options) = (&order.workspace, &order.what, &order.options);
     let checked = read_manifest(&what.manifest).await?;
     let name = &checked.spec.application;
     api.replica
-        .read(|state| may_deploy(state, caller, &workspace, name))?;
+        .read(|state| may_deploy(state, caller, workspace, name))?;
     if options.unless_unchanged {
         api.replica
-            .read(|state| check_changed(state, (&workspace, name), &what))?;
+            .read(|state| check_changed(state, workspace, name, what))?;
     }
     api.replica
         .read(|state| state.check_before_upload(&what.source, &checked.spec))?;
@@ -212,25 +210,24 @@ async fn deploy(api: &Api, caller: &Caller, key: Key, order: Deployment) -> ApiR
     let is_second = release >= ProtocolVersion::SECOND;
     let mut spec = checked.spec;
     api.replica
-        .read(|state| keep_quantities(state, &workspace, &mut spec, &checked.scaled));
+        .read(|state| keep_quantities(state, workspace, &mut spec, &checked.scaled));
     let mut notices = checked.notices;
-    notices.extend(pin_images(api, (&workspace, &what), &mut spec, &options).await?);
-    let paths = paths_to_suggest(api, caller, (&workspace, &mut spec), (&what, &options)).await?;
+
+    notices.extend(pin_images(api, &mut spec, &order).await?);
+    let paths = paths_to_suggest(api, caller, &mut spec, &order).await?;
+    let (what, options) = (order.what, order.options);
     let suggested_paths = keep::SuggestedPaths {
         paths: &paths,
         has_database: !options.suggested_services.is_empty() || what.package.is_some(),
     };
     if is_second {
-        notices.extend(
-            suggested_services::complete(
-                api,
-                caller,
-                (&workspace, &spec),
-                options.suggested_services,
-            )
-            .await?,
-        );
-        add_attached(api, &workspace, &mut spec);
+        let services = options.suggested_services;
+        let new = NewRelease {
+            workspace,
+            spec: &spec,
+        };
+        notices.extend(suggested_services::complete(api, caller, new, services).await?);
+        add_attached(api, workspace, &mut spec);
     }
     if release >= ProtocolVersion::THIRD && (what.package.is_none() || what.has_fetched_languages) {
         api.replica
@@ -241,12 +238,12 @@ async fn deploy(api: &Api, caller: &Caller, key: Key, order: Deployment) -> ApiR
     }
     notices.extend(
         api.replica
-            .read(|state| drop_hostnames(state, &workspace, &mut spec)),
+            .read(|state| drop_hostnames(state, workspace, &mut spec)),
     );
-    notices.extend(keep::complete(api, &workspace, &mut spec, suggested_paths).await?);
+    notices.extend(keep::complete(api, workspace, &mut spec, suggested_paths).await?);
     leave_out_newer(&mut spec, release);
     let command = key.once(Command::Deploy(Deploy {
-        workspace,
+        workspace: order.workspace,
         spec: Box::new(spec),
         manifest: what.manifest,
         source: what.source,
@@ -264,14 +261,18 @@ async fn deploy(api: &Api, caller: &Caller, key: Key, order: Deployment) -> ApiR
 async fn paths_to_suggest(
     api: &Api,
     caller: &Caller,
-    (workspace, spec): (&WorkspaceStub, &mut VersionSpec),
-    (what, options): (&Deployed, &DeploymentOptions),
+    spec: &mut VersionSpec,
+    Deployment {
+        workspace,
+        what,
+        options,
+    }: &Deployment,
 ) -> ApiResult<Vec<KeptPath>> {
     if options.original.is_none() {
         return suggested_services::share_media(
             api,
             caller,
-            (workspace, spec),
+            NewRelease { workspace, spec },
             &what.suggested_keep,
         )
         .await;
@@ -284,9 +285,12 @@ async fn paths_to_suggest(
 /// Pins the images of a version. A request for newer ones is refused if there are none.
 async fn pin_images(
     api: &Api,
-    (workspace, what): (&WorkspaceStub, &Deployed),
     spec: &mut VersionSpec,
-    options: &DeploymentOptions,
+    Deployment {
+        workspace,
+        what,
+        options,
+    }: &Deployment,
 ) -> ApiResult<Vec<Notice>> {
     let pinned = if options.pulls {
         Vec::new()
@@ -352,7 +356,7 @@ fn keep_quantities(
         .iter_mut()
         .filter(|one| scaled.contains(&one.name) || one.scale.is_some())
     {
-        let before = state.quantity_of((workspace, &spec.application), &instance_type.name);
+        let before = state.quantity_of(workspace, &spec.application, &instance_type.name);
         let quantity = before.unwrap_or(instance_type.quantity);
         instance_type.quantity = instance_type
             .scale

@@ -56,7 +56,15 @@ async fn references(
                 "Fetch the source from where it was pushed.",
             ));
         }
-        let mut task = task(&api, &caller, place, &headers)?;
+        let mut task = task(
+            &api,
+            &caller,
+            PushTarget {
+                workspace: place.0,
+                name: place.1,
+            },
+            &headers,
+        )?;
         task.arguments.push("--advertise".to_owned());
         let mut doing = api.one_offs.run_task(task, stream::empty()).await?;
         let first = begin(&mut doing).await?;
@@ -74,7 +82,15 @@ async fn receive(
 ) -> Response {
     let answering = async {
         let (parts, body) = request.into_parts();
-        let task = task(&api, &caller, place, &parts.headers)?;
+        let task = task(
+            &api,
+            &caller,
+            PushTarget {
+                workspace: place.0,
+                name: place.1,
+            },
+            &parts.headers,
+        )?;
         // If the body breaks off, the pack is incomplete, which git notices.
         let pieces = body.into_data_stream();
         let pieces = pieces.take_while(|piece| std::future::ready(piece.is_ok()));
@@ -87,10 +103,16 @@ async fn receive(
     answering.await.unwrap_or_else(Failure::for_git)
 }
 
+/// The application in the path of a push.
+struct PushTarget {
+    workspace: WorkspaceStub,
+    name: String,
+}
+
 fn task(
     api: &Api,
     caller: &Caller,
-    (workspace, name): (WorkspaceStub, String),
+    PushTarget { workspace, name }: PushTarget,
     headers: &HeaderMap,
 ) -> ApiResult<DelegatedTask> {
     // People write the name with and without the suffix.

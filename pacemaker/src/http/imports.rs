@@ -61,7 +61,7 @@ async fn finish(api: Arc<Api>, call: Call<Import>) -> ApiResult<()> {
     while api.replica.read(is_busy) && changes.changed().await.is_ok() {}
     let task = BackupTask::Import(number);
     let accepted = order(&api, call.key, (owner, name.clone()), task).await?;
-    wait_for_order(&api, (owner, &name), accepted.order).await
+    wait_for_order(&api, owner, &name, accepted.order).await
 }
 
 async fn abandon(api: Arc<Api>, call: Call<Import, NoQuery>) -> ApiResult<()> {

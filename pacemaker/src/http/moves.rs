@@ -36,7 +36,7 @@ async fn loss(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<NodeLoss> {
     let live = api.members.live(&group).await.into_iter();
     let answering: BTreeSet<NodeId> = live.filter(|node| voters.contains(&node.0)).collect();
     let loss = api.replica.read(|state| {
-        state.consequences_of_losing(call.path, &sightings, (voters.len(), &answering))
+        state.consequences_of_losing(call.path, &sightings, voters.len(), &answering)
     });
     loss.ok_or_else(|| missing(call.path))
 }

@@ -49,7 +49,7 @@ async fn run(
         Some(resident) => api.one_offs.beside(application, resident)?,
         None if is_client(&wanted.command, || has_images(&api, application)) => api
             .one_offs
-            .draw_client((application, ClientPurpose::User), &[])?,
+            .draw_client(application, ClientPurpose::User, &[])?,
         None => {
             let instance_type = wanted.instance_type.as_ref();
             api.one_offs.draw(application, instance_type, &[])?

@@ -256,9 +256,8 @@ async fn move_to(
     // A server that is not running cannot tell its version, but may be moved to a node where it can run.
     let version = services::version(application, &service, &api.context).await;
     if let Ok(version) = version {
-        let (moved, node) = ((application, &service), call.body.node);
         api.replica
-            .read(|state| state.check_version(moved, node, &version))?;
+            .read(|state| state.check_version(application, &service, call.body.node, &version))?;
     }
     super::keep::check_move(&api, application, call.body.node).await?;
     let command = Command::MoveFiles(MoveFiles {

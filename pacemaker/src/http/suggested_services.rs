@@ -23,18 +23,25 @@ use crate::http::authentication::Caller;
 use crate::http::error::{ApiResult, Failure};
 use crate::random::random_key;
 
+/// A release that is about to be deployed, and its workspace.
+#[derive(Clone, Copy)]
+pub(super) struct NewRelease<'a> {
+    pub(super) workspace: &'a WorkspaceStub,
+    pub(super) spec: &'a VersionSpec,
+}
+
 /// Adds the services that a new application lacks, and says what was decided.
 pub(super) async fn complete(
     api: &Api,
     caller: &Caller,
-    (workspace, spec): (&WorkspaceStub, &VersionSpec),
+    NewRelease { workspace, spec }: NewRelease<'_>,
     suggested: Vec<SuggestedService>,
 ) -> ApiResult<Vec<Notice>> {
     check_size(&suggested)?;
     let (lacking, is_running) = api.replica.read(|state| {
         let lacking = suggested
             .into_iter()
-            .filter(|service| lacks(state, (workspace, spec), service));
+            .filter(|service| lacks(state, workspace, spec, service));
         let application = state.deployed_to(workspace, &spec.application);
         (
             lacking.collect::<Vec<_>>(),
@@ -110,7 +117,8 @@ fn check_size(suggested: &[SuggestedService]) -> ApiResult<()> {
 /// True unless the application has a service of this name or kind, or a setting that leads to a database elsewhere.
 fn lacks(
     state: &State,
-    (workspace, spec): (&WorkspaceStub, &VersionSpec),
+    workspace: &WorkspaceStub,
+    spec: &VersionSpec,
     suggested: &SuggestedService,
 ) -> bool {
     let Some(application) = state.deployed_to(workspace, &spec.application) else {
@@ -142,7 +150,7 @@ fn lacks(
 pub(super) async fn share_media(
     api: &Api,
     caller: &Caller,
-    (workspace, spec): (&WorkspaceStub, &VersionSpec),
+    NewRelease { workspace, spec }: NewRelease<'_>,
     suggested: &[KeptPath],
 ) -> ApiResult<Vec<KeptPath>> {
     let (media, others): (Vec<_>, Vec<_>) = suggested

@@ -83,7 +83,7 @@ impl Members {
             .map(|member| MemberView {
                 known_release: release_of(member.number),
                 clock_ahead_ms: clock_ahead(&statuses, leader, member.number),
-                cannot_reach: cannot_reach(&statuses, (own.own, &checks), member.number),
+                cannot_reach: cannot_reach(&statuses, own.own, &checks, member.number),
                 ..view(&group, member, &nodes, statuses.get(&member.number))
             })
             .collect();
@@ -253,7 +253,8 @@ fn view(
 /// The nodes that a member cannot reach. The pacemaker `own` has checked all machines.
 fn cannot_reach(
     statuses: &BTreeMap<u64, MemberStatus>,
-    (own, checks): (u64, &MachineChecks),
+    own: u64,
+    checks: &MachineChecks,
     member: u64,
 ) -> Option<Vec<NodeId>> {
     let mut unreached = statuses.get(&member)?.unreached.clone()?;

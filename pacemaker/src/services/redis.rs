@@ -85,7 +85,7 @@ impl Provider for Redis {
                 Some(data) => (format!("{}:", beside::name(&account, data)), None),
                 None => (prefix(&order)?, Some(beside::prefix(&account))),
             };
-            transfer::export(&mut wire(&order)?, (&prefix, hidden.as_deref()), out)
+            transfer::export(&mut wire(&order)?, &prefix, hidden.as_deref(), out)
         }))
     }
 

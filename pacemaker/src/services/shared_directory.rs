@@ -108,7 +108,7 @@ fn storage(request: &ServiceRequest) -> io::Result<&SharedStorage> {
 }
 
 fn directory(request: &ServiceRequest) -> io::Result<Option<SharedDirectory>> {
-    Ok(storage(request)?.directory((request.owner, &request.name), &request.service.name))
+    Ok(storage(request)?.directory(request.owner, &request.name, &request.service.name))
 }
 
 async fn blocking(

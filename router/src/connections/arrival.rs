@@ -66,7 +66,7 @@ impl Handshake {
             let socket = ClientSocket::Plain(TrackedSocket { stream, activity });
             return Self::Done(ReadyClient::new(
                 worker,
-                (remote, scheme),
+                Remote { remote, scheme },
                 socket,
                 Vec::new(),
             ));
@@ -75,10 +75,17 @@ impl Handshake {
     }
 }
 
+/// The address of a client, and the scheme that it uses.
+#[derive(Clone, Copy)]
+struct Remote {
+    remote: SocketAddr,
+    scheme: Scheme,
+}
+
 impl ReadyClient {
     fn new(
         worker: &Worker,
-        (remote, scheme): (SocketAddr, Scheme),
+        Remote { remote, scheme }: Remote,
         socket: ClientSocket,
         read: Vec<u8>,
     ) -> Box<Self> {
@@ -146,7 +153,12 @@ async fn try_to_arrive(
     if !read.is_empty() {
         socket.noting().activity.bytes_came();
     }
-    Ok(ReadyClient::new(worker, (remote, scheme), socket, read))
+    Ok(ReadyClient::new(
+        worker,
+        Remote { remote, scheme },
+        socket,
+        read,
+    ))
 }
 
 /// The first bytes of a trusted client.

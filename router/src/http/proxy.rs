@@ -74,7 +74,8 @@ pub(crate) fn serve(
             record.answered_itself(response.status());
             drop(prepared);
             stop_reading(&record).await;
-            return Ok(give((&worker, &client), http2_bodies, record, *response));
+            let response = response.map(|body| body.with_record(record));
+            return Ok(give(&worker, &client, http2_bodies, response));
         }
         let answer = match &mut prepared {
             Ok(prepared) => exchange(&worker, &mut record, prepared).await,
@@ -86,10 +87,8 @@ pub(crate) fn serve(
             std::future::poll_fn(|ctx| bypass.poll_flushed(ctx)).await;
         }
         let settled = answer.and_then(|answer| settle(answer, &record, &mut prepared));
-        let visit = prepared
-            .as_mut()
-            .ok()
-            .and_then(|prepared| prepared.visit.take());
+        let accepted = prepared.as_mut().ok();
+        let visit = accepted.and_then(|prepared| prepared.visit.take());
         let mut response = match settled {
             Ok((response, None)) => response,
             Ok((mut response, Some(tunnel))) => {
@@ -120,7 +119,8 @@ pub(crate) fn serve(
         if let Some(visit) = visit {
             visit.finish(&record, &mut response);
         }
-        Ok(give((&worker, &client), http2_bodies, record, response))
+        let response = response.map(|body| body.with_record(record));
+        Ok(give(&worker, &client, http2_bodies, response))
     }
 }
 
@@ -133,9 +133,9 @@ async fn stop_reading(record: &Record) {
 
 /// Prepares a response for hyper; `record` ends with its body.
 fn give(
-    (worker, client): (&Worker, &Client),
+    worker: &Worker,
+    client: &Client,
     http2_bodies: Option<Rc<Bodies>>,
-    record: Record,
     mut response: Response<ResponseBody>,
 ) -> Response<ClientBody> {
     client.activity.bypass.set_may_be_tunnel(false);
@@ -143,12 +143,9 @@ fn give(
         let close = HeaderValue::from_static("close");
         response.headers_mut().insert(CONNECTION, close);
     }
-    response.map(|body| {
-        let body = body.with_record(record);
-        match http2_bodies {
-            Some(bodies) => ClientBody::lend(bodies, Arc::clone(&client.activity), body),
-            None => ClientBody::Given(body),
-        }
+    response.map(|body| match http2_bodies {
+        Some(bodies) => ClientBody::lend(bodies, Arc::clone(&client.activity), body),
+        None => ClientBody::Given(body),
     })
 }
 

@@ -13,6 +13,8 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use super::DOING;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, code};
+use crate::service::backup::ServiceRef;
+use crate::service::restore::RestoreTarget;
 use crate::service::{describe_restore, follow_order, order_restore};
 use crate::suggestion::typed_application;
 
@@ -100,7 +102,11 @@ impl LostService<'_> {
                 backup,
                 ..RestoreRequest::default()
             };
-            let outcome = order_restore(connection, (application, name), &request, &action).await;
+            let target = RestoreTarget {
+                application,
+                service: name,
+            };
+            let outcome = order_restore(connection, target, &request, &action).await;
             // Only a source that the cluster has tried in vain justifies older data. After other errors, users try again.
             let is_unusable = outcome
                 .as_ref()
@@ -131,7 +137,7 @@ impl LostService<'_> {
         let accepted = accepted.map_err(self.connection.failed(action))?;
         follow_order(
             self.connection,
-            (request.application, &request.service),
+            ServiceRef::new(request.application, &request.service),
             accepted,
             action,
         )

@@ -25,7 +25,7 @@ pub(in super::super) fn draft(name: &str, source: &Source<'_>) -> Result<Draft, 
     let variables = Variables::read(source)?;
     let mut services = Vec::new();
     for entry in services_of(&root) {
-        let service = Service::read((file, entry), source, &variables)?;
+        let service = Service::read(file, entry, source, &variables)?;
         if service
             .node
             .get("profiles")

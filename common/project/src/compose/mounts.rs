@@ -31,6 +31,14 @@ pub(super) struct Mounts {
     pub(super) files: Vec<String>,
 }
 
+/// An entry of a service's `volumes`.
+struct MountEntry<'a> {
+    source: &'a str,
+    target: &'a str,
+    is_read_only: bool,
+    name: Option<String>,
+}
+
 impl Mounts {
     /// Reads the mounts of a service. `root` is the whole file.
     pub(super) fn of(
@@ -72,7 +80,17 @@ impl Mounts {
             let name = volume_name(written)
                 .filter(|_| short.contains(':') || node.get("source").is_some());
             mounts
-                .add(service, (&source, &target, is_read_only, name), &why, draft)
+                .add(
+                    service,
+                    MountEntry {
+                        source: &source,
+                        target: &target,
+                        is_read_only,
+                        name,
+                    },
+                    &why,
+                    draft,
+                )
                 .map_err(|reason| Unknown(format!("{why}: {reason}")))?;
         }
         for (key, directory) in [("configs", "/"), ("secrets", "/run/secrets")] {
@@ -103,7 +121,12 @@ impl Mounts {
     fn add(
         &mut self,
         service: &Service<'_>,
-        (source, target, is_read_only, name): (&str, &str, bool, Option<String>),
+        MountEntry {
+            source,
+            target,
+            is_read_only,
+            name,
+        }: MountEntry<'_>,
         why: &str,
         draft: &mut Draft,
     ) -> Result<(), String> {

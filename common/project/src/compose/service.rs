@@ -69,7 +69,8 @@ pub(super) fn relative(path: &str) -> Option<String> {
 
 impl<'a> Service<'a> {
     pub(super) fn read(
-        (file, entry): (&'a str, &'a Entry),
+        file: &'a str,
+        entry: &'a Entry,
         source: &'a Source<'a>,
         variables: &'a Variables,
     ) -> Result<Self, Unknown> {
@@ -352,7 +353,7 @@ impl<'a> Service<'a> {
     fn check_keys(&self, draft: &mut Draft) -> Result<(), Unknown> {
         for Entry { key, place, value } in self.node.entries() {
             let why = format!("{}:{}: `{key}` of `{}`", self.file, place.line, self.name);
-            self.variables.check((key, value), &why, draft)?;
+            self.variables.check(key, value, &why, draft)?;
             let is_off = matches!(
                 self.filled(value).as_deref(),
                 Some("false" | "bridge" | "private")

@@ -57,7 +57,8 @@ impl Variables {
     /// Checks the references in the value of a service's key, which are replaced once and written to the manifest.
     pub(super) fn check(
         &self,
-        (key, node): (&str, &Node),
+        key: &str,
+        node: &Node,
         why: &str,
         draft: &mut Draft,
     ) -> Result<(), Unknown> {
@@ -88,7 +89,7 @@ impl Variables {
             .items()
             .iter()
             .chain(node.entries().iter().map(|entry| &entry.value));
-        inner.try_for_each(|inner| self.check((key, inner), why, draft))
+        inner.try_for_each(|inner| self.check(key, inner, why, draft))
     }
 
     /// Records the settings that a variable of the manifest refers to.

@@ -43,13 +43,14 @@ pub(super) fn allows(range: &str, tilde: Tilde, version: &[u32]) -> bool {
                 || holds(
                     std::mem::take(&mut operator),
                     &numbers(bound),
-                    (version, tilde),
+                    version,
+                    tilde,
                 )
         })
     })
 }
 
-fn holds(operator: &str, bound: &[u32], (version, tilde): (&[u32], Tilde)) -> bool {
+fn holds(operator: &str, bound: &[u32], version: &[u32], tilde: Tilde) -> bool {
     let order = version.iter().take(bound.len()).cmp(bound);
     let shares = |count: usize| {
         version

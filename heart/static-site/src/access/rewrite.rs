@@ -93,7 +93,7 @@ impl Rewrites {
             }
             ("rewriterule", [pattern, target, ..]) => {
                 let conditions = std::mem::take(&mut self.conditions);
-                let Some(rule) = Rule::of(conditions, (pattern, target), &flags) else {
+                let Some(rule) = Rule::of(conditions, pattern, target, &flags) else {
                     return false;
                 };
                 let is_unclear = rule.conditions.iter().any(Condition::is_unknown);
@@ -134,11 +134,7 @@ impl Rewrites {
 }
 
 impl Rule {
-    fn of(
-        conditions: Vec<Condition>,
-        (pattern, target): (&str, &str),
-        flags: &[&str],
-    ) -> Option<Self> {
+    fn of(conditions: Vec<Condition>, pattern: &str, target: &str, flags: &[&str]) -> Option<Self> {
         let has = |names: &[&str]| flags.iter().any(|flag| names.contains(flag));
         let value = |names: [&str; 2]| {
             let mut pairs = flags.iter().filter_map(|flag| flag.split_once('='));

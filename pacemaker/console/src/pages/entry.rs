@@ -105,13 +105,29 @@ async fn ask(visitor: Visitor, headers: HeaderMap, Query(wanted): Query<ReturnQu
         )
     });
     let problem = undone.as_ref().map(|refusal| &refusal.0);
-    entrance(&visitor, &headers, (wanted.page(), ""), problem).await
+    entrance(
+        &visitor,
+        &headers,
+        SignInFields {
+            next: wanted.page(),
+            name: "",
+        },
+        problem,
+    )
+    .await
+}
+
+/// The page to open after signing in, and the name that was typed.
+#[derive(Clone, Copy)]
+struct SignInFields<'a> {
+    next: &'a str,
+    name: &'a str,
 }
 
 async fn entrance(
     visitor: &Visitor,
     headers: &HeaderMap,
-    (next, name): (&str, &str),
+    SignInFields { next, name }: SignInFields<'_>,
     problem: Option<&Problem>,
 ) -> Response {
     if let Some(page) = unsafe_way(headers) {
@@ -227,7 +243,13 @@ async fn sign_in(visitor: Visitor, headers: HeaderMap, request: Request) -> Resp
         Ok(NewSession(token)) => session::begin(&headers, &token, wanted.page()),
         Err(refusal) => {
             let next = wanted.page();
-            entrance(&visitor, &headers, (next, name), Some(&refusal.0)).await
+            entrance(
+                &visitor,
+                &headers,
+                SignInFields { next, name },
+                Some(&refusal.0),
+            )
+            .await
         }
     }
 }
@@ -296,7 +318,16 @@ async fn with_token(visitor: Visitor, headers: HeaderMap, request: Request) -> R
             } else {
                 refusal
             };
-            entrance(&visitor, &headers, (wanted.page(), ""), Some(&refusal.0)).await
+            entrance(
+                &visitor,
+                &headers,
+                SignInFields {
+                    next: wanted.page(),
+                    name: "",
+                },
+                Some(&refusal.0),
+            )
+            .await
         }
     }
 }

@@ -170,7 +170,8 @@ impl State {
     pub fn autoscale(
         &self,
         scaled: &ScaledType,
-        (wanted, reason): (u32, String),
+        wanted: u32,
+        reason: String,
         room: u32,
     ) -> Option<Autoscale> {
         let application = self.applications.get(&scaled.application)?;

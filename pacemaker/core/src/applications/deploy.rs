@@ -190,7 +190,7 @@ impl LogCommand for Deploy {
         let application = application.unwrap_or_else(|| {
             Application::new(&state.counters, workspace, self.spec.application.clone())
         });
-        let (mut application, mut version) = self.draft(application, (source, built), change);
+        let (mut application, mut version) = self.draft(application, source, built, change);
         if version.spec != self.spec {
             check_offered(change.state, &version.spec)?;
         }
@@ -216,7 +216,8 @@ impl Deploy {
     pub(crate) fn draft(
         &self,
         mut application: Application,
-        (source, built): (PackageReference, Option<PackageReference>),
+        source: PackageReference,
+        built: Option<PackageReference>,
         change: &Transition<'_>,
     ) -> (Application, Version) {
         change

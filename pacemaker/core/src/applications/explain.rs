@@ -157,7 +157,7 @@ impl State {
             ));
             lines.extend(self.nodes_in_words(application, version, spec));
         }
-        lines.extend(self.drains_in_words((application, version), spec, desire.missing));
+        lines.extend(self.drains_in_words(application, version, spec, desire.missing));
         let mut restless: Vec<&Instance> = self
             .instances_of(version)
             .filter(|instance| instance.instance_type == spec.name)

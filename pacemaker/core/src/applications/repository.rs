@@ -103,7 +103,7 @@ impl LogCommand for ConnectRepository {
             ),
             None => "disconnected its repository".to_owned(),
         };
-        AuditNote::named(state, (&self.workspace, &self.application), text)
+        AuditNote::named(state, &self.workspace, &self.application, text)
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

@@ -91,9 +91,9 @@ impl State {
             for instance_type in
                 routed_types(version).filter(|_| is_shared || !version.instances.is_empty())
             {
-                let route = self.route_with_paths((application, version), instance_type);
+                let route = self.route_with_paths(application, version, instance_type);
                 if is_shared {
-                    let named = self.shared_routes((application, version), instance_type, &route);
+                    let named = self.shared_routes(application, version, instance_type, &route);
                     shared.entry(version.number).or_default().extend(named);
                 }
                 if !route.backends.is_empty()
@@ -137,7 +137,8 @@ impl State {
     /// The route of a type under each hostname and port that it has while its version is current.
     fn shared_routes(
         &self,
-        (application, version): (&Application, &Version),
+        application: &Application,
+        version: &Version,
         instance_type: &InstanceTypeSpec,
         route: &Route,
     ) -> Vec<(String, Route)> {
@@ -150,7 +151,7 @@ impl State {
                 (name, route)
             });
         let ports = instance_type.rules.tcp.iter().map(|service| {
-            let mut route = self.route((application, version), instance_type);
+            let mut route = self.route(application, version, instance_type);
             route.rules.tcp = Some(*service);
             (tcp::route_name(service.port), route)
         });
@@ -160,7 +161,8 @@ impl State {
     /// The route to one type of one version, without paths.
     fn route(
         &self,
-        (application, version): (&Application, &Version),
+        application: &Application,
+        version: &Version,
         instance_type: &InstanceTypeSpec,
     ) -> Route {
         let backends = self.backends(version, instance_type);

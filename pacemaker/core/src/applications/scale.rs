@@ -28,7 +28,8 @@ impl State {
     #[must_use]
     pub fn quantity_of(
         &self,
-        (workspace, name): (&WorkspaceStub, &ApplicationName),
+        workspace: &WorkspaceStub,
+        name: &ApplicationName,
         instance_type: &InstanceTypeName,
     ) -> Option<u32> {
         let workspace = self.workspace_by_stub(workspace)?.id;

@@ -8,7 +8,7 @@ use common::id::{ApplicationId, NodeId, RunId, VersionNumber};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::runs::{Ending, Replaceable};
+use super::runs::{Ending, Replaceable, SlotOutcome};
 use crate::limits::{
     CRON_CLOCK_SLACK, CRON_DECISIONS_MAX, CRON_GRACE, CRON_LIVE_MAX, CRON_LIVE_PER_CRON,
     CRON_MISSED_COUNTED,
@@ -77,6 +77,13 @@ pub(crate) struct Slot<'a> {
     pub(crate) scheduled: Timestamp,
 }
 
+/// Consecutive slots: the time of the last, and their number.
+#[derive(Clone, Copy)]
+struct SlotRange {
+    last: Timestamp,
+    count: u64,
+}
+
 impl Transition<'_> {
     fn decide(&mut self, deciding: &DecideCrons, decision: &CronDecision) -> Option<CronGrant> {
         let at = deciding.at;
@@ -131,7 +138,8 @@ impl Transition<'_> {
                 } else {
                     RunPhase::Missed
                 };
-                self.miss(at, slot, (*last, *count), phase)
+                let (last, count) = (*last, *count);
+                self.miss(at, slot, SlotRange { last, count }, phase)
             }
             CronDecision::Claim { run } => self.claim(deciding, *run),
             CronDecision::Lose { run, attempt } => self.give_up(at, *run, *attempt),
@@ -208,7 +216,15 @@ impl Transition<'_> {
             SkipReason::NoCurrentVersion => "not run: no release was current",
         };
         self.pass(at, slot, slot.scheduled)?;
-        self.note_slots(slot, slot.scheduled, 1, (RunPhase::Skipped(reason), words));
+        self.note_slots(
+            slot,
+            slot.scheduled,
+            1,
+            SlotOutcome {
+                phase: RunPhase::Skipped(reason),
+                words,
+            },
+        );
         None
     }
 
@@ -217,7 +233,7 @@ impl Transition<'_> {
         &mut self,
         at: Timestamp,
         slot: Slot<'_>,
-        (last, count): (Timestamp, u64),
+        SlotRange { last, count }: SlotRange,
         phase: RunPhase,
     ) -> Option<CronGrant> {
         let words = if phase != RunPhase::Missed {
@@ -231,7 +247,7 @@ impl Transition<'_> {
             return None;
         }
         self.pass(at, slot, last)?;
-        self.note_slots(slot, last, count, (phase, words));
+        self.note_slots(slot, last, count, SlotOutcome { phase, words });
         None
     }
 

@@ -109,6 +109,13 @@ impl State {
     }
 }
 
+/// The phase and the description of slots that did not run.
+#[derive(Clone, Copy)]
+pub(crate) struct SlotOutcome<'a> {
+    pub(crate) phase: RunPhase,
+    pub(crate) words: &'a str,
+}
+
 impl Transition<'_> {
     /// Returns a waiting run with the next ID, without adding it to the state.
     pub(crate) fn new_run(
@@ -177,7 +184,7 @@ impl Transition<'_> {
         slot: Slot<'_>,
         last: Timestamp,
         count: u64,
-        (phase, words): (RunPhase, &str),
+        SlotOutcome { phase, words }: SlotOutcome<'_>,
     ) {
         let application = self.state.applications.get(&slot.application);
         let found = application.and_then(|application| {

@@ -15,6 +15,13 @@ use crate::records::applications::Application;
 use crate::records::crons::{CronRecord, CronRun, RunPhase};
 use crate::state::State;
 
+/// A cron's record and its definition.
+#[derive(Clone, Copy)]
+struct ActiveCron<'a> {
+    record: &'a CronRecord,
+    spec: &'a CronSpec,
+}
+
 impl State {
     /// A run, with its slots and phase.
     #[must_use]
@@ -84,7 +91,7 @@ impl State {
         let crons = application.crons.iter().filter_map(|(key, record)| {
             let spec = cron_spec(application, version?, key)?;
             record.policy?;
-            Some(self.cron_view(application, key, (record, spec), wall))
+            Some(self.cron_view(application, key, ActiveCron { record, spec }, wall))
         });
         Some(crons.collect())
     }
@@ -93,7 +100,7 @@ impl State {
         &self,
         application: &Application,
         key: &CronKey,
-        (record, spec): (&CronRecord, &CronSpec),
+        ActiveCron { record, spec }: ActiveCron<'_>,
         wall: Timestamp,
     ) -> CronView {
         let is_fired = application.current.is_some() && !record.suspended;

@@ -11,10 +11,19 @@ use common::job::StepName;
 use common::replication::{PLACE, SECOND_PLACE};
 
 use crate::limits::BUILD_TIMEOUT;
+use crate::networks::TypeRef;
 use crate::records::applications::{Application, Version};
 use crate::records::instances::Instance;
 use crate::records::jobs::JobRecord;
 use crate::state::State;
+
+/// An instance, its goal and its node.
+#[derive(Clone, Copy)]
+pub(super) struct PlacedInstance {
+    pub(super) id: InstanceId,
+    pub(super) goal: InstanceGoal,
+    pub(super) node: NodeId,
+}
 
 impl State {
     /// What a node should run. `term` is the leader's.
@@ -60,7 +69,11 @@ impl State {
             application,
             version,
             spec,
-            (instance.id, instance.goal, instance.node),
+            PlacedInstance {
+                id: instance.id,
+                goal: instance.goal,
+                node: instance.node,
+            },
         )
     }
 
@@ -70,7 +83,7 @@ impl State {
         application: &Application,
         version: &Version,
         spec: &InstanceTypeSpec,
-        (id, goal, node): (InstanceId, InstanceGoal, NodeId),
+        PlacedInstance { id, goal, node }: PlacedInstance,
     ) -> Option<AssignedInstance> {
         let (mut env, secrets) = version.environment_of(spec);
         if application
@@ -103,7 +116,15 @@ impl State {
             sleep: spec.sleep,
             env,
             secrets,
-            network: self.network_of(node, (application, version, spec), &mut services),
+            network: self.network_of(
+                node,
+                TypeRef {
+                    application,
+                    version,
+                    spec,
+                },
+                &mut services,
+            ),
             services,
             // A managed server has a port, although no router uses it.
             standalone: spec.standalone && application.serves.is_none(),
@@ -201,7 +222,15 @@ impl State {
             scripts: vec![release.script.clone()],
             env,
             secrets,
-            network: self.network_of(record.builder?, (application, version, spec), &mut services),
+            network: self.network_of(
+                record.builder?,
+                TypeRef {
+                    application,
+                    version,
+                    spec,
+                },
+                &mut services,
+            ),
             services,
             images: Vec::new(),
             apt: Vec::new(),

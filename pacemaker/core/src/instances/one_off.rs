@@ -9,6 +9,7 @@ use common::instance::{InstanceGoal, InstanceState};
 use common::replication::CREDENTIAL;
 use common::secret::Hidden;
 
+use super::assignment::PlacedInstance;
 use crate::nodes::suits;
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Rejection, RejectionCode, reject};
@@ -27,6 +28,13 @@ pub enum ClientPurpose {
     FilesOn(NodeId),
 }
 
+/// A release with its application.
+#[derive(Clone, Copy)]
+struct ReleaseRef<'a> {
+    application: &'a Application,
+    version: &'a Version,
+}
+
 impl State {
     /// An instance of the current release and a node for it, preferably one that already has the release. Nodes in
     /// `tried` are left out.
@@ -42,7 +50,15 @@ impl State {
     ) -> Result<(NodeId, AssignedInstance), Rejection> {
         let application = self.find_application(application)?;
         let version = to_run_in(application)?;
-        self.one_off_of((application, version), instance_type, id, tried)
+        self.one_off_of(
+            ReleaseRef {
+                application,
+                version,
+            },
+            instance_type,
+            id,
+            tried,
+        )
     }
 
     /// The same for the client of a service, which the current version may not use any more.
@@ -51,7 +67,8 @@ impl State {
     /// If there is no release, or no node that could run it.
     pub fn one_off_client(
         &self,
-        (application, purpose): (ApplicationId, ClientPurpose),
+        application: ApplicationId,
+        purpose: ClientPurpose,
         id: InstanceId,
         tried: &[NodeId],
     ) -> Result<(NodeId, AssignedInstance), Rejection> {
@@ -76,7 +93,15 @@ impl State {
             }
             ClientPurpose::FilesOn(node) => version.follow_data(Some(self.key_of(Some(node)))),
         }
-        self.one_off_of((application, &version), None, id, tried)
+        self.one_off_of(
+            ReleaseRef {
+                application,
+                version: &version,
+            },
+            None,
+            id,
+            tried,
+        )
     }
 
     /// The version with the credentials of all services whose data is kept, including those that only earlier versions
@@ -110,7 +135,10 @@ impl State {
 
     fn one_off_of(
         &self,
-        (application, version): (&Application, &Version),
+        ReleaseRef {
+            application,
+            version,
+        }: ReleaseRef<'_>,
         instance_type: Option<&InstanceTypeName>,
         id: InstanceId,
         tried: &[NodeId],
@@ -152,7 +180,11 @@ impl State {
                 application,
                 version,
                 spec,
-                (id, InstanceGoal::Running, node.node.id),
+                PlacedInstance {
+                    id,
+                    goal: InstanceGoal::Running,
+                    node: node.node.id,
+                },
             )
         });
         let Some((node, mut assigned)) = node.zip(assigned) else {
@@ -191,7 +223,11 @@ impl State {
                 application,
                 version,
                 spec,
-                (id, InstanceGoal::Running, instance.node),
+                PlacedInstance {
+                    id,
+                    goal: InstanceGoal::Running,
+                    node: instance.node,
+                },
             )?;
             is_here.then_some((instance.node, assigned))
         };

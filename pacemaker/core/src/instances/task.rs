@@ -30,7 +30,8 @@ impl State {
     /// If there is no such workspace, or no node.
     pub fn task(
         &self,
-        (stub, name): (&WorkspaceStub, &ApplicationName),
+        stub: &WorkspaceStub,
+        name: &ApplicationName,
         id: InstanceId,
         tried: &[NodeId],
     ) -> Result<(NodeId, AssignedInstance), Rejection> {

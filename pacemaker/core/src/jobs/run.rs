@@ -20,6 +20,7 @@ use super::build::{can_build, outcome};
 use crate::action::Action;
 use crate::limits::{NAME_MAX_CHARACTERS, RUNS_PER_APPLICATION_MAX};
 use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::networks::TypeRef;
 use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::jobs::{JobRecord, Run};
@@ -164,7 +165,15 @@ impl State {
             scripts: spec.startup.clone(),
             env,
             secrets,
-            network: self.network_of(record.builder?, (application, version, spec), &mut services),
+            network: self.network_of(
+                record.builder?,
+                TypeRef {
+                    application,
+                    version,
+                    spec,
+                },
+                &mut services,
+            ),
             services,
             images: Vec::new(),
             apt: Vec::new(),

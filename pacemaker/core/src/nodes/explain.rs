@@ -61,7 +61,8 @@ impl State {
     /// What will happen to the instances on nodes that are being drained, while this many instances have no node.
     pub(crate) fn drains_in_words(
         &self,
-        (application, version): (&Application, &Version),
+        application: &Application,
+        version: &Version,
         spec: &InstanceTypeSpec,
         missing: u32,
     ) -> Vec<String> {

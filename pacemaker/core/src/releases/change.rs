@@ -39,7 +39,7 @@ impl LogCommand for ChangeSettings {
     }
 
     fn audit(&self, state: &State) -> Option<AuditNote> {
-        AuditNote::named(state, (&self.workspace, &self.application), self.in_words())
+        AuditNote::named(state, &self.workspace, &self.application, self.in_words())
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

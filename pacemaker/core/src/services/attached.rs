@@ -44,7 +44,7 @@ impl LogCommand for AddService {
             "added the service `{}` (`{}`)",
             service.name, service.plugin
         );
-        AuditNote::named(state, (workspace, application), text)
+        AuditNote::named(state, workspace, application, text)
     }
 
     /// Without a current version, the next deployment creates the service.

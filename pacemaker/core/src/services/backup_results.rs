@@ -86,7 +86,7 @@ impl LogCommand for NoteBackup {
         let Some(backups) = change.backups(self.application, &self.service) else {
             return Ok(Outcome::Done);
         };
-        backups.end_order(self, (now, protocol));
+        backups.end_order(self, now, protocol);
         if protocol >= ProtocolVersion::FOURTH && restores {
             self.end_restore(change, &wanted);
         }
@@ -131,7 +131,7 @@ impl NoteBackup {
         {
             backups.discarded.insert(order.loaded_number());
         }
-        let others = change.state.rest_of_set((id, service), order);
+        let others = change.state.rest_of_set(id, service, order);
         for other in others.iter().filter(|other| !other.order.is_switching()) {
             change.cancel_order(
                 other,
@@ -156,7 +156,7 @@ impl NoteBackup {
 
 impl Backups {
     /// Records the outcome of the present order.
-    fn end_order(&mut self, note: &NoteBackup, (now, protocol): (Timestamp, ProtocolVersion)) {
+    fn end_order(&mut self, note: &NoteBackup, now: Timestamp, protocol: ProtocolVersion) {
         let wanted = self.wanted.take().unwrap_or_default();
         let is_third = protocol >= ProtocolVersion::THIRD;
         let failure = note.outcome.as_ref().err();

@@ -172,7 +172,8 @@ impl State {
     /// The other orders of an order's set that are in progress.
     pub(super) fn rest_of_set(
         &self,
-        (application, own): (ApplicationId, &ServiceName),
+        application: ApplicationId,
+        own: &ServiceName,
         of: &BackupOrder,
     ) -> Vec<DueBackup> {
         let all = self
@@ -202,7 +203,7 @@ impl State {
         let is_directory = |one: &DueBackup| self.is_directory(one.application, &one.service);
         is_directory(due)
             && !self
-                .rest_of_set((due.application, &due.service), &due.order)
+                .rest_of_set(due.application, &due.service, &due.order)
                 .iter()
                 .all(is_directory)
     }

@@ -180,7 +180,7 @@ impl Transition<'_> {
                 ..order
             });
             let number = backups.orders;
-            self.begin_data_job(kind, (id, service), Some(number));
+            self.begin_data_job(kind, id, service, Some(number));
         }
     }
 }

@@ -131,7 +131,8 @@ impl Transition<'_> {
     pub(super) fn begin_data_job(
         &mut self,
         kind: JobKind,
-        (id, name): (ApplicationId, &ServiceName),
+        id: ApplicationId,
+        name: &ServiceName,
         order: Option<u64>,
     ) {
         let subject = || {

@@ -121,7 +121,8 @@ impl LogCommand for MoveFiles {
             change.begin_switchover(owner, self.node)?;
         } else {
             change.order_move(
-                (owner, &service),
+                owner,
+                &service,
                 Move {
                     from,
                     to: self.node,
@@ -133,7 +134,7 @@ impl LogCommand for MoveFiles {
             .state
             .backups_of(owner, &service)
             .map(|backups| backups.orders);
-        change.begin_data_job(JobKind::Move, (owner, &service), order);
+        change.begin_data_job(JobKind::Move, owner, &service, order);
         Ok(Outcome::Done)
     }
 }
@@ -246,7 +247,8 @@ Err(reject(RejectionCode::Busy, reason))
     /// Says which versions the node has.
     pub fn check_version(
         &self,
-        (application, service): (ApplicationId, &ServiceName),
+        application: ApplicationId,
+        service: &ServiceName,
         node: NodeId,
         version: &str,
     ) -> Result<(), Rejection> {
@@ -368,7 +370,7 @@ impl NoteBackup {
 }
 
 impl Transition<'_> {
-    fn order_move(&mut self, (id, service): (ApplicationId, &ServiceName), moves: Move) {
+    fn order_move(&mut self, id: ApplicationId, service: &ServiceName, moves: Move) {
         let (by, has_one_pass) = (
             self.by.clone(),
             self.state.protocol < ProtocolVersion::FOURTH,

@@ -98,7 +98,7 @@ impl LogCommand for OrderRecovery {
                 failure: None,
             });
         }
-        change.begin_data_job(JobKind::Restore, (self.application, service), None);
+        change.begin_data_job(JobKind::Restore, self.application, service, None);
         Ok(Outcome::Done)
     }
 }

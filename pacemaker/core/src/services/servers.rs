@@ -168,7 +168,7 @@ impl LogCommand for MakeServer {
             package: None,
             settings_of: None,
         };
-        let (mut application, mut version) = deploy.draft(application, (nothing, None), change);
+        let (mut application, mut version) = deploy.draft(application, nothing, None, change);
         change.state.bind_to_files(&mut application, &mut version)?;
         let target = change.add_version(application, version, BTreeSet::new());
         if let Some(owner) = change.application(self.application) {

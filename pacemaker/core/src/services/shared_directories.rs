@@ -80,7 +80,7 @@ impl State {
         };
         offer
             .storage?
-            .directory((application.id, &application.name), &service.name)
+            .directory(application.id, &application.name, &service.name)
     }
 
     /// Refuses to move a shared directory to another node.

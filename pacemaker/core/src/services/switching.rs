@@ -74,7 +74,7 @@ impl LogCommand for NoteLoaded {
         if order.stage.is_some() {
             return Ok(Outcome::Done);
         }
-        let others = change.state.rest_of_set((id, &self.service), order);
+        let others = change.state.rest_of_set(id, &self.service, order);
         if others.iter().any(|other| other.order.stage.is_none()) {
             change.set_stage(id, &self.service, OrderStage::Loaded);
             return Ok(Outcome::Done);

@@ -17,9 +17,21 @@ use super::{Change, Record, TTL, Zone};
 /// How far the server's clock may differ, in seconds, as RFC 8945 recommends.
 const FUDGE: u16 = 300;
 
+/// A name server, and the key that it expects.
+#[derive(Clone, Copy)]
+pub(super) struct NameServer<'a> {
+    pub(super) server: &'a str,
+    pub(super) key_id: &'a str,
+    pub(super) algorithm: &'a str,
+}
+
 pub(super) async fn change(
     zone: &Zone,
-    (server, key_id, algorithm): (&str, &str, &str),
+    NameServer {
+        server,
+        key_id,
+        algorithm,
+    }: NameServer<'_>,
     change: Change,
     record: &Record,
 ) -> io::Result<()> {

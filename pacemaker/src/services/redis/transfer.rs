@@ -49,13 +49,14 @@ const WRITES: [&[u8]; 13] = [
 /// Exports all keys with a prefix, except for those with a hidden prefix.
 pub(super) fn export(
     wire: &mut Wire,
-    (prefix, hidden): (&str, Option<&str>),
+    prefix: &str,
+    hidden: Option<&str>,
     out: &mut impl Write,
 ) -> io::Result<()> {
     let is_hidden = |key: &Vec<u8>| hidden.is_some_and(|hidden| key.starts_with(hidden.as_bytes()));
     for database in wire.databases()? {
         write_command(out, &[b"SELECT", database.as_bytes()])?;
-        wire.each((&database, prefix), |wire, keys| {
+        wire.each(&database, prefix, |wire, keys| {
             let keys: Vec<&Vec<u8>> = keys.iter().filter(|key| !is_hidden(key)).collect();
             let mut some = keys.chunks(VALUES_AT_ONCE);
             some.try_for_each(|keys| copy_out(wire, keys, prefix, out))
@@ -118,7 +119,7 @@ fn copy_out(
 /// Deletes all keys with a prefix.
 pub(super) fn empty(wire: &mut Wire, prefix: &str) -> io::Result<()> {
     for database in wire.databases()? {
-        wire.each((&database, prefix), |wire, keys| {
+        wire.each(&database, prefix, |wire, keys| {
             let words: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
             match words.is_empty() {
                 true => Ok(()),

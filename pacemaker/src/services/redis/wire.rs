@@ -90,7 +90,8 @@ impl Wire {
     /// Selects a database, and calls `work` with all keys that have a prefix.
     pub(super) fn each(
         &mut self,
-        (database, prefix): (&str, &str),
+        database: &str,
+        prefix: &str,
         mut work: impl FnMut(&mut Self, &[Vec<u8>]) -> io::Result<()>,
     ) -> io::Result<()> {
         self.ask(&[b"SELECT", database.as_bytes()])?;

@@ -77,7 +77,15 @@ async fn wait_for_turn(
         let Some((of_host, rules)) = find_rules(worker, record, prepared, visit) else {
             return Ok(());
         };
-        let checked = check(worker, (&of_host, &rules), prepared, visit);
+        let checked = check(
+            worker,
+            ApplicableRules {
+                of_host: &of_host,
+                rules: &rules,
+            },
+            prepared,
+            visit,
+        );
         let held = &worker.statistics().held;
         // The other half is for applications that switch versions.
         if matches!(checked, Err(Diversion::Refused(Refusal::Maintenance)))
@@ -122,9 +130,16 @@ fn find_rules(
     host.rules.clone().zip(route.rules.clone())
 }
 
+/// The rules of the hostname, and those of the route that serves the path.
+#[derive(Clone, Copy)]
+struct ApplicableRules<'a> {
+    of_host: &'a CompiledRules,
+    rules: &'a CompiledRules,
+}
+
 fn check(
     worker: &Worker,
-    (of_host, rules): (&CompiledRules, &CompiledRules),
+    ApplicableRules { of_host, rules }: ApplicableRules<'_>,
     prepared: &mut PreparedRequest,
     visit: &mut Visit,
 ) -> Result<(), Diversion> {

@@ -94,7 +94,7 @@ impl Tracker {
         while let Some((path, name, metadata)) = open.pop() {
             let visited = metadata.and_then(|metadata| {
                 if !metadata.file_type().is_socket() {
-                    entries.push(self.visit((&path, name.clone()), &metadata, write)?);
+                    entries.push(self.visit(&path, name.clone(), &metadata, write)?);
                 }
                 if metadata.is_dir() {
                     for child in fs::read_dir(&path)? {
@@ -122,7 +122,8 @@ impl Tracker {
 
     fn visit(
         &mut self,
-        (path, name): (&Path, PathBuf),
+        path: &Path,
+        name: PathBuf,
         metadata: &Metadata,
         write: BlockWriter<'_>,
     ) -> io::Result<Entry> {

@@ -81,7 +81,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
                 p .empty { "No services yet. Add one here or in the manifest." }
             }
             @for (service, activity) in shown.view.services.iter().zip(&activities) {
-                (card(&shown, service, (sizes.get(&service.name), activity.as_ref()), &nodes))
+                (card(&shown, service, ServiceFigures { size: sizes.get(&service.name), activity: activity.as_ref() }, &nodes))
             }
         },
     );
@@ -92,10 +92,17 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     Ok(page.still(more))
 }
 
+/// The measurements of a service, if there are any.
+#[derive(Clone, Copy)]
+struct ServiceFigures<'a> {
+    size: Option<&'a u64>,
+    activity: Option<&'a DatabaseActivity>,
+}
+
 fn card(
     shown: &ApplicationPage,
     service: &ServiceView,
-    (size, activity): (Option<&u64>, Option<&DatabaseActivity>),
+    ServiceFigures { size, activity }: ServiceFigures<'_>,
     nodes: &[NodeEntry],
 ) -> Markup {
     let path = |rest: &str| shown.path(&format!("/services/{}/{rest}", service.name));

@@ -15,10 +15,11 @@ impl State {
     /// The route of a type's hostnames.
     pub(super) fn route_with_paths(
         &self,
-        (application, version): (&Application, &Version),
+        application: &Application,
+        version: &Version,
         instance_type: &InstanceTypeSpec,
     ) -> Route {
-        let mut route = self.route_with_files((application, version), instance_type);
+        let mut route = self.route_with_files(application, version, instance_type);
         route
             .rules
             .redirects
@@ -28,9 +29,9 @@ impl State {
                 .instance_type(&path.to)
                 .filter(|_| path.application.is_none())
             {
-                Some(target) => self.route_with_files((application, version), target),
+                Some(target) => self.route_with_files(application, version, target),
                 None => {
-                    let mut link = self.route((application, version), instance_type);
+                    let mut link = self.route(application, version, instance_type);
                     (link.backends, link.hold) = (Vec::new(), false);
                     link.rules.link = self.link(application, path);
                     link
@@ -48,17 +49,18 @@ impl State {
 
     fn route_with_files(
         &self,
-        (application, version): (&Application, &Version),
+        application: &Application,
+        version: &Version,
         instance_type: &InstanceTypeSpec,
     ) -> Route {
-        let mut route = self.route((application, version), instance_type);
+        let mut route = self.route(application, version, instance_type);
         for server in &version.spec.instance_types {
             if let Some(files) = server
                 .static_files
                 .as_ref()
                 .filter(|files| files.of == instance_type.name)
             {
-                let mut of_files = self.route((application, version), server);
+                let mut of_files = self.route(application, version, server);
                 of_files.rules.restrictions = route.rules.restrictions.clone();
                 route.paths.extend(
                     files

@@ -82,7 +82,15 @@ impl Candidates {
         let zones: Vec<Zone> = suited.zones.keys().copied().collect();
         let mut best: BTreeSet<(Score, Zone)> = BTreeSet::new();
         for zone in zones {
-            let found = suited.best(&self.nodes, zone, (&counts, 0), order);
+            let found = suited.best(
+                &self.nodes,
+                zone,
+                Distribution {
+                    counts: &counts,
+                    fewest: 0,
+                },
+                order,
+            );
             best.extend(found.map(|found| (counts.score(found, zone, is_by_zone), zone)));
         }
         let mut chosen = Vec::with_capacity(order.count);
@@ -102,11 +110,26 @@ impl Candidates {
                 // Planned instances are counted again once the plan has been applied.
                 candidate.changed = Generation(0);
             }
-            let found = suited.best(&self.nodes, zone, (&counts, fewest), order);
+            let found = suited.best(
+                &self.nodes,
+                zone,
+                Distribution {
+                    counts: &counts,
+                    fewest,
+                },
+                order,
+            );
             best.extend(found.map(|found| (counts.score(found, zone, is_by_zone), zone)));
         }
         chosen
     }
+}
+
+/// The instances of a type so far, and the fewest that any node may have.
+#[derive(Clone, Copy)]
+struct Distribution<'a> {
+    counts: &'a Counts,
+    fewest: usize,
 }
 
 impl SuitableNodes {
@@ -116,7 +139,7 @@ impl SuitableNodes {
         &mut self,
         nodes: &BTreeMap<NodeId, Candidate>,
         zone: Zone,
-        (counts, fewest): (&Counts, usize),
+        Distribution { counts, fewest }: Distribution<'_>,
         order: &PlacementRequest<'_>,
     ) -> Option<(usize, NodeLoad, NodeId)> {
         loop {

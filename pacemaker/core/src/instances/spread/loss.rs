@@ -20,7 +20,8 @@ impl State {
         &self,
         node: NodeId,
         sightings: &Sightings,
-        (voters, answering): (usize, &BTreeSet<NodeId>),
+        voters: usize,
+        answering: &BTreeSet<NodeId>,
     ) -> Option<NodeLoss> {
         let record = self.nodes.get(&node)?;
         let mut loss = NodeLoss::default();

@@ -408,10 +408,9 @@ fn client_finds_a_service_that_the_current_version_has_left_out() {
     });
     let here = world.state.applications()[&application].data_node.unwrap();
 
-    let client =
-        world
-            .state
-            .one_off_client((application, ClientPurpose::Files), InstanceId(99), &[]);
+    let client = world
+        .state
+        .one_off_client(application, ClientPurpose::Files, InstanceId(99), &[]);
     let (node, client) = client.unwrap();
 
     assert_eq!(
@@ -422,7 +421,7 @@ fn client_finds_a_service_that_the_current_version_has_left_out() {
     let elsewhere =
         world
             .state
-            .one_off_client((application, ClientPurpose::Files), InstanceId(99), &[here]);
+            .one_off_client(application, ClientPurpose::Files, InstanceId(99), &[here]);
     assert_eq!(elsewhere.unwrap_err().code, RejectionCode::NotOffered);
     let command = world.state.one_off(application, None, InstanceId(99), &[]);
     assert!(command.unwrap().1.directories.is_empty());

@@ -285,7 +285,7 @@ fn lost_database_is_restored_without_a_release_and_then_the_application_follows(
     assert!(world.state.problems_of_data()[0].contains("pm job follow"));
     let client = world
         .state
-        .one_off_client((SHOP, ClientPurpose::Database), InstanceId(99), &[]);
+        .one_off_client(SHOP, ClientPurpose::Database, InstanceId(99), &[]);
     let address = client.unwrap().1.services["db"].reveal()["forwarded"].clone();
 
     note(&mut world, Ok(None));

@@ -111,7 +111,7 @@ fn the_loss_of_a_node_is_planned_with_its_memory_and_without_a_change() {
     let lose = |world: &World| {
         let loss = world
             .state
-            .consequences_of_losing(NodeId(1), &world.sightings, (3, &voters));
+            .consequences_of_losing(NodeId(1), &world.sightings, 3, &voters);
         loss.unwrap()
     };
     let alone = lose(&world);
