@@ -1,6 +1,6 @@
 //! Lists the files of the manual for `src/embedded_manual.rs`, so that a new page is served without being registered.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::{env, fs, io};
 
 fn main() -> io::Result<()> {

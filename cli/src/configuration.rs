@@ -17,7 +17,7 @@ use common::manifest::{Fault, Setting, SettingValue};
 
 use self::flags::{ConfigurationArguments, NodeArguments};
 use crate::error::{CommandError, code};
-use crate::progress::write_stderr;
+use crate::terminal::progress::write_stderr;
 
 /// The default locations; the first file that exists is read.
 const DEFAULT_PATHS: [&str; 2] = [

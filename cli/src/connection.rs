@@ -1,5 +1,12 @@
 //! How a verb connects to the cluster: URL, token and workspace.
 
+pub(crate) mod access;
+pub(crate) mod credentials;
+pub(crate) mod follow;
+pub(crate) mod last_output;
+pub(crate) mod new_application;
+pub(crate) mod queue;
+
 use std::fmt::Write as _;
 use std::path::Path;
 
@@ -11,12 +18,12 @@ use pacemaker_client::{Client, ResponseForm};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::access::{Access, GlobalArguments};
+use crate::connection::access::{Access, GlobalArguments};
 use crate::error::{CommandError, code};
-use crate::output::Output;
-use crate::progress::Progress;
-use crate::suggestion::typed_in;
-use crate::value::NodeArgument;
+use crate::terminal::output::Output;
+use crate::terminal::progress::Progress;
+use crate::terminal::suggestion::typed_in;
+use crate::terminal::value::NodeArgument;
 
 /// The longest wait for the list of workspaces, which adds to the time that an unreachable cluster takes.
 const WORKSPACES_LIMIT: std::time::Duration = std::time::Duration::from_secs(2);

@@ -3,82 +3,15 @@
 //! Hearts start `pm shim`, `pm static` and `pm server` once per instance. These are dispatched before anything else,
 //! because they must start fast and stay small.
 
-mod access;
-mod agent;
-mod audit;
-mod browser;
-mod cert;
-mod cluster;
-mod completions;
+mod command_line;
+mod commands;
 mod configuration;
-mod confirm;
 mod connection;
-mod console;
-mod credentials;
-mod cron;
-mod current_project;
-mod delete;
-mod deploy;
-mod dev;
-mod domain;
 mod embedded_manual;
-mod env;
 mod error;
-mod follow;
-mod git;
-mod habits;
-mod init;
-mod job;
-mod keep;
-mod last_output;
-mod log_drain;
-mod login;
-mod logs;
-mod machine;
-mod man_pages;
-mod manifest;
-mod new;
-mod new_application;
-mod node;
-mod notify;
-mod offer;
-mod open;
-mod origin;
-mod output;
-mod progress;
-mod project;
-mod promote;
-mod publish;
-mod registry;
-mod release;
-mod repository;
-mod restart;
-mod revision;
-mod rollback;
-mod route;
-mod rules;
-mod run;
-mod runtime;
-mod scale;
-mod service;
-mod source;
+mod projects;
 mod ssh_session;
-mod status;
-mod suggestion;
-mod temporary;
-mod text_file;
-mod token;
-mod top;
-mod turn;
-mod up;
-mod usage;
-mod user;
-mod validate;
-mod value;
-mod verbs;
-mod what_if;
-mod why;
-mod workspace;
+mod terminal;
 
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -86,9 +19,9 @@ use std::process::ExitCode;
 
 use common::api::ssh_keys::SESSION_VERB;
 
+use crate::command_line::{Arguments, IncompleteLine};
 use crate::error::{CommandError, code};
-use crate::output::Format;
-use crate::verbs::{Arguments, IncompleteLine};
+use crate::terminal::output::Format;
 
 /// Exit code for wrong usage.
 const EXIT_USAGE: u8 = 2;
@@ -100,9 +33,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     match std::env::args_os().nth(1) {
-        Some(verb) if verb == "shim" => return heart::shim::main(),
+        Some(verb) if verb == "shim" => return heart::process::shim::main(),
         Some(verb) if verb == "static" => return static_site::main(),
-        Some(verb) if verb == "server" => return heart::server::main(),
+        Some(verb) if verb == "server" => return heart::runtimes::server::main(),
         Some(verb) if verb == SESSION_VERB => {
             return match ssh_session::words() {
                 Ok(words) => match Arguments::read(words.clone()) {
@@ -123,7 +56,7 @@ fn parse_and_run(words: &[OsString]) -> ExitCode {
         Ok(arguments) => {
             return finish(
                 words,
-                verbs::run(arguments).map_err(|error| advise(words, error)),
+                command_line::run(arguments).map_err(|error| advise(words, error)),
             );
         }
         Err(error) => error,
@@ -136,7 +69,7 @@ fn parse_and_run(words: &[OsString]) -> ExitCode {
         return tell_misuse(words, &error);
     };
     match line.complete().transpose() {
-        Some(arguments) => finish(words, arguments.and_then(verbs::run)),
+        Some(arguments) => finish(words, arguments.and_then(command_line::run)),
         None => tell_misuse(words, &line.explain(error)),
     }
 }

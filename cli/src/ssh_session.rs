@@ -15,14 +15,14 @@ use common::id::ApplicationName;
 use common::rights::UserRole;
 use nix::poll::{PollFd, PollFlags, poll};
 
-use crate::cluster::ClusterVerb;
-use crate::deploy::DeployArguments;
+use crate::command_line::{self, Arguments, Verb, connected};
+use crate::commands::cluster::ClusterVerb;
+use crate::commands::deploy::DeployArguments;
+use crate::commands::git::GitVerb;
+use crate::commands::service::{self, ServiceVerb};
 use crate::error::{CommandError, code};
-use crate::git::GitVerb;
-use crate::service::{self, ServiceVerb};
-use crate::source::is_repository;
-use crate::value::STANDARD_STREAM;
-use crate::verbs::{self, Arguments, Verb, connected};
+use crate::projects::source::is_repository;
+use crate::terminal::value::STANDARD_STREAM;
 
 const DOING: &str = "run the command over SSH";
 /// The longest wait for a dying agent to close the rest of its pipes after the first.
@@ -101,10 +101,10 @@ pub(crate) fn run(mut arguments: Arguments) -> Result<(), CommandError> {
         | Verb::Logout
         | Verb::Init(_)
         | Verb::New(_)
-        | Verb::Env(crate::env::EnvVerb::Pull(_))
+        | Verb::Env(crate::commands::env::EnvVerb::Pull(_))
         | Verb::Validate(_)
         | Verb::Git(_)
-        | Verb::Repository(crate::repository::RepositoryVerb::Remote(_))
+        | Verb::Repository(crate::commands::repository::RepositoryVerb::Remote(_))
         | Verb::ManPages(_)
         | Verb::Machine
         | Verb::Service(ServiceVerb::Client(_) | ServiceVerb::ForcePrimary(_))
@@ -114,7 +114,7 @@ pub(crate) fn run(mut arguments: Arguments) -> Result<(), CommandError> {
         }
         _ => {}
     }
-    verbs::run(arguments)
+    command_line::run(arguments)
 }
 
 /// Passes standard input through a pipe of this process, which ends only if the user's input does.

@@ -29,7 +29,6 @@ pub mod nodes;
 pub mod notifications;
 pub mod offers;
 pub mod packages;
-pub mod people;
 mod problem;
 pub mod recovery;
 pub mod registries;
@@ -47,6 +46,7 @@ pub mod statistics;
 pub mod tokens;
 pub mod upgrades;
 pub mod usage;
+pub mod users;
 pub mod why;
 pub mod workspaces;
 

@@ -5,6 +5,8 @@
 
 mod cron;
 mod demand;
+pub mod image;
+pub mod keep;
 
 use std::collections::BTreeMap;
 
@@ -12,10 +14,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::application::image::ImageSpec;
+use crate::application::keep::KeptPath;
 use crate::id::{ApplicationName, HostPattern, InstanceTypeName, PluginName, ServiceName};
-use crate::image::ImageSpec;
-use crate::keep::KeptPath;
-use crate::manifest::service;
 use crate::rules::{RulesSpec, is_default};
 use crate::secret::Hidden;
 use crate::time::Span;
@@ -464,12 +465,21 @@ impl ServiceSpec {
     /// True if it has data that only the platform stores.
     #[must_use]
     pub fn has_data(&self) -> bool {
-        ![service::PARAMETERS, service::ATTACHED].contains(&self.plugin.as_str())
+        ![PARAMETERS, ATTACHED].contains(&self.plugin.as_str())
     }
 
     /// True for a directory service.
     #[must_use]
     pub fn is_directory(&self) -> bool {
-        self.plugin.as_str() == service::FILESYSTEM
+        self.plugin.as_str() == FILESYSTEM
     }
 }
+
+/// A service that exists outside the platform. Its parameters are its credentials.
+pub const PARAMETERS: &str = "paasmaker.service.parameters";
+
+/// A directory that persists across versions, on the node where it was first used.
+pub const FILESYSTEM: &str = "paasmaker.service.filesystem";
+
+/// A service of another application, added by `pm service attach`.
+pub const ATTACHED: &str = "paasmaker.service.attached";

@@ -6,6 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::application::image::ImageSpec;
+use crate::application::keep::{AssignedKeep, UnkeptFiles};
 use crate::application::{
     HealthSpec, Limits, LogRetention, RuntimeSpec, ServiceSpec, ShellScript, StopSpec,
 };
@@ -14,9 +16,7 @@ use crate::id::{
     ApplicationId, ApplicationName, Generation, InstanceId, InstanceTypeName, JobId, LogDrainId,
     NodeId, ServiceName, VersionId, VersionNumber, WorkspaceStub,
 };
-use crate::image::ImageSpec;
 use crate::instance::{Failure, InstanceGoal, InstanceState};
-use crate::keep::{AssignedKeep, UnkeptFiles};
 use crate::log_drain::{AssignedLogDrain, LogDrainStatus};
 use crate::peers::AssignedNetwork;
 use crate::protocol::ProtocolVersion;

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value};
 
 use crate::application::ServiceSpec;
+use crate::application::image::interpolation::interpolate;
 use crate::assignment::ServiceCredentials;
-use crate::image::interpolation::interpolate;
 use crate::manifest::service::{self, KINDS};
 
 /// The key that marks the placeholder of a secret in the cluster's state.

@@ -11,13 +11,13 @@
 //! All faults of a file are reported together, in the order of their positions. Work and memory are bounded before
 //! anything is evaluated. Nothing here reads files or the clock.
 
+pub mod added_cron;
 pub mod runtime;
 pub mod service;
 pub mod tree;
 
-mod added_cron;
 mod check;
-mod cross;
+mod cross_checks;
 mod excerpt;
 pub mod extensions;
 mod fault;
@@ -43,8 +43,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::application::VersionSpec;
 use crate::id::InstanceTypeName;
+use crate::text::NotText;
 
-pub use added_cron::NewCronError;
 pub use check::{is_reserved_variable, variable_name};
 pub use render::render_faults;
 pub use schema::schema;
@@ -121,7 +121,7 @@ pub fn parse(text: &str) -> Result<Checked, Vec<Fault>> {
         return refused(faults);
     }
     check::check(&root, &format::ROOT, &mut faults);
-    cross::check(&root, &mut faults);
+    cross_checks::check(&root, &mut faults);
     let notices = faults.into_result()?;
     match read::read(&root) {
         Ok(spec) => Ok(Checked {
@@ -202,5 +202,16 @@ fn refused(faults: Faults) -> Result<Checked, Vec<Fault>> {
             path: String::new(),
             message: "the document cannot be read".to_owned(),
         }]),
+    }
+}
+
+impl From<NotText> for Fault {
+    fn from(fault: NotText) -> Self {
+        Self {
+            line: fault.line,
+            column: fault.column,
+            path: String::new(),
+            message: fault.message,
+        }
     }
 }

@@ -19,7 +19,7 @@ pub use amount::{Amount, Machine};
 pub use codec::{DecodeError, FORMAT};
 pub use latency::{BUCKETS, Latency, bucket};
 pub use moment::{Moment, Record, Subject};
-pub use window::{Question, Window};
+pub use window::Window;
 
 use crate::time::Span;
 

@@ -6,8 +6,6 @@
 
 use std::str::from_utf8;
 
-use crate::manifest::Fault;
-
 /// The bytes are not text. Includes the position to correct.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -20,17 +18,6 @@ pub struct NotText {
     pub message: String,
     /// The text as far as it can be decoded, to show the line.
     pub readable: String,
-}
-
-impl From<NotText> for Fault {
-    fn from(fault: NotText) -> Self {
-        Self {
-            line: fault.line,
-            column: fault.column,
-            path: String::new(),
-            message: fault.message,
-        }
-    }
 }
 
 /// The byte-order mark, which is not part of the text.

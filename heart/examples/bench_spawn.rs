@@ -25,10 +25,10 @@ use common::application::StopSignal;
 use common::id::{InstanceId, NodeId};
 use common::time::Span;
 use heart::Config;
+use heart::machine::processes::ProcessIdentity;
+use heart::process::shim::{LogLimits, ProcessRecord, Secrets, Spawner, Specification, Started};
+use heart::sandbox::network::Network;
 use heart::sandbox::{Files, ImageRoot, Sandbox, UserRange};
-use heart::shim::{
-    LogLimits, Network, ProcessIdentity, ProcessRecord, Secrets, Spawner, Specification, Started,
-};
 use pacemaker_client::Client;
 
 /// The program to start, which does nothing.
@@ -128,7 +128,7 @@ struct Bench {
 
 /// The sandbox of an image that has only the program; none without root or BusyBox.
 fn image(config: &Config, spawner: &Spawner) -> Result<Option<Sandbox>, Box<dyn Error>> {
-    let mut sandbox = heart::sandbox::sample(config, spawner)?;
+    let mut sandbox = heart::instances::sandbox_planner::sample(config, spawner)?;
     let (Some(user), Files::Layered { tree, .. }) = (sandbox.user, &sandbox.files) else {
         return Ok(None);
     };
@@ -169,7 +169,7 @@ impl Bench {
         let config =
             |name| Config::new(NodeId(1), place.join(name), program.clone(), client.clone());
         Ok(Self {
-            sandbox: heart::sandbox::sample(&config("ordinary"), &spawner)?,
+            sandbox: heart::instances::sandbox_planner::sample(&config("ordinary"), &spawner)?,
             image: image(&config("image"), &spawner)?,
             spawner,
             place,
@@ -314,7 +314,7 @@ impl Bench {
             proportional / count
         )?;
         for (shim, run) in shims {
-            heart::shim::kill_tree(&run, InstanceId(1))?;
+            heart::process::shim::kill_tree(&run, InstanceId(1))?;
             wait_end(&shim)?;
         }
         Ok(())

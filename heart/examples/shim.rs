@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     match std::env::args().nth(1).as_deref() {
-        Some("shim") => heart::shim::main(),
+        Some("shim") => heart::process::shim::main(),
         Some("static") => static_site::main(),
         _ => ExitCode::FAILURE,
     }

@@ -15,9 +15,8 @@ use axum::routing::post;
 use axum::{Json, Router};
 use bytes::Bytes;
 use common::api::runs::{HEART_RUN, HeartRun};
-use common::api::{PROBLEM_CONTENT_TYPE, Problem};
-
 use common::api::ssh_keys::SESSION_VERB;
+use common::api::{PROBLEM_CONTENT_TYPE, Problem};
 use common::frames::{FrameKind, Frames};
 use futures_util::future::ready;
 use futures_util::{StreamExt as _, stream};
@@ -25,9 +24,9 @@ use pacemaker_client::Gate;
 use pacemaker_client::tls::PeerIdentity;
 use tokio::sync::{Semaphore, mpsc};
 
-use crate::execute::Executor;
-use crate::one_off;
-use crate::sync::WakeRequest;
+use crate::instances::execute::Executor;
+use crate::instances::one_off;
+use crate::instances::sync::WakeRequest;
 
 /// The state of the route for one-off commands.
 #[derive(Debug)]

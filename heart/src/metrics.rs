@@ -16,7 +16,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use tokio::sync::watch;
 
-use crate::snapshot::Snapshot;
+use crate::instances::snapshot::Snapshot;
 
 pub(crate) use usage::{UsageCollector, count};
 
@@ -147,7 +147,7 @@ mod tests {
     use common::metrics::Names;
 
     use super::*;
-    use crate::sandbox::Usages;
+    use crate::instances::snapshot::Usages;
 
     #[test]
     fn the_text_has_every_state_and_no_end() {

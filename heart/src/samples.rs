@@ -19,14 +19,15 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
 use crate::crash_point::Crash;
-use crate::directories::Directories;
-use crate::execute::Executor;
-use crate::fetch::Packages;
-use crate::local::{Entry, Event, LocalInstance};
+use crate::instances::execute::Executor;
+use crate::instances::local::{Entry, Event, LocalInstance};
+use crate::instances::sandbox_planner::SandboxPlanner;
+use crate::machine::directories::Directories;
+use crate::machine::processes::ProcessIdentity;
 use crate::metrics::Metrics;
-use crate::runs::Runs;
-use crate::sandbox::SandboxPlanner;
-use crate::shim::{ProcessIdentity, ProcessRecord};
+use crate::packages::fetch::Packages;
+use crate::process::runs::Runs;
+use crate::process::shim::ProcessRecord;
 
 /// An assignment of generation 1 with these instances.
 pub(crate) fn assignment(instances: Vec<AssignedInstance>) -> Assignment {

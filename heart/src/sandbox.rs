@@ -16,24 +16,21 @@
 
 mod apt;
 mod beside;
-mod build;
+pub(crate) mod build;
 mod data;
-mod group;
+pub(crate) mod group;
 mod image;
 mod kept;
+pub mod network;
 mod owner;
-mod planner;
 mod priority;
-mod quota;
+pub(crate) mod quota;
 mod read_only;
-mod system;
-mod usage;
 mod users;
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::fchown;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use common::application::Limits;
 use nix::sched::{CloneFlags, unshare};
@@ -42,7 +39,9 @@ use rustix::fs::Mode;
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 
-use crate::shim::{Network, ProcessIdentity};
+use crate::machine::directories::LAYER_FILES;
+use crate::machine::processes::ProcessIdentity;
+use crate::sandbox::network::Network;
 
 pub(crate) use apt::APT_LAYER;
 pub(crate) use data::DataDirectories;
@@ -52,15 +51,12 @@ pub use image::{ImageRoot, VolumeMount};
 pub use kept::KeptMounts;
 pub(crate) use kept::open_below;
 pub(crate) use owner::own_all;
-pub use planner::sample;
-pub(crate) use planner::{SandboxInputs, SandboxPlanner, Survey};
 pub(crate) use priority::Priority;
-pub(crate) use usage::{UsageMonitor, Usages};
 pub use users::UserRange;
 pub(crate) use users::{FIRST_OFFSET, owners};
 
 /// The directory of `pm` itself and of the runtime's commands.
-const PLATFORM: &str = "/run/paasmaker";
+pub(crate) const PLATFORM: &str = "/run/paasmaker";
 
 /// The runtime's commands, as processes in the sandbox see them.
 pub(crate) const COMMANDS: &str = "/run/paasmaker/bin";
@@ -70,9 +66,9 @@ pub(crate) const PM: &str = "/run/paasmaker/pm";
 pub(crate) const SCRIPT: &str = "/run/paasmaker/script.sh";
 
 /// Where programs look for the node's configuration.
-const SETTINGS: &str = "/etc";
+pub(crate) const SETTINGS: &str = "/etc";
 /// Where the sandbox shows the node's `/etc`.
-const NODE_SETTINGS: &str = "/run/paasmaker/etc";
+pub(crate) const NODE_SETTINGS: &str = "/run/paasmaker/etc";
 
 /// How many symbolic links to follow in a row; the kernel's limit.
 const LINKS_MAX: usize = 40;
@@ -305,8 +301,6 @@ impl Sandbox {
     }
 }
 
-/// The files that an instance has changed, in its layer.
-pub(crate) const LAYER_FILES: &str = "files";
 /// The work directory of overlayfs, in a layer.
 pub(crate) const LAYER_WORK: &str = "work";
 

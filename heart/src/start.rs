@@ -12,37 +12,40 @@ use common::id::is_other_cluster;
 use common::metrics::Names;
 use common::statistics::Counters;
 use common::time::Span;
+use pacemaker_client::DiskKey;
 use rustix::fs::FlockOperation;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
-use crate::adopt;
-use crate::clock::Clock;
+use crate::cluster::contact::{Contact, FenceRule, PacemakerContext, node_ttl};
+use crate::cluster::follow::{Assignments, Follower};
+use crate::cluster::report::Reporter;
+use crate::cluster::stored_assignment;
 use crate::config::{self, Config};
-use crate::contact::{Contact, FenceRule, PacemakerContext, node_ttl};
 use crate::crash_point::Crash;
-use crate::directories::{Directories, WorkDirectory};
-use crate::execute::{Assignments, Executor, Stage, Supervision};
-use crate::fetch::Packages;
-use crate::follow::Follower;
 use crate::http;
-use crate::keep_lease::LeaseKeeper;
-use crate::kept_assignment;
-use crate::local::journal::{self, Journal};
-use crate::local::{Condition, Local};
-use crate::log_drains::LogDrains;
+use crate::instances::adopt;
+use crate::instances::execute::{Executor, Stage, Supervision};
+use crate::instances::keep_lease::LeaseKeeper;
+use crate::instances::local::journal::{self, Journal};
+use crate::instances::local::{Condition, Local};
+use crate::instances::sandbox_planner::{SandboxPlanner, Survey};
+use crate::instances::snapshot::Snapshot;
+use crate::instances::snapshot::Usages;
+use crate::instances::sync::Sync;
+use crate::instances::usage::UsageMonitor;
+use crate::machine::clock::Clock;
+use crate::machine::directories::{Directories, WorkDirectory};
+use crate::machine::ports::Ports;
+use crate::machine::processes::ProcessIdentity;
 use crate::metrics::{Metrics, UsageCollector, count};
-use crate::ports::Ports;
-use crate::report::Reporter;
-use crate::runs::Runs;
-use crate::sandbox::{SandboxPlanner, Survey, UsageMonitor, Usages};
-use crate::shim::{BootTime, LeaseFile, ProcessIdentity};
-use crate::snapshot::Snapshot;
-use crate::sync::Sync;
-use crate::trees::Trees;
-use pacemaker_client::DiskKey;
+use crate::output::log_drains::LogDrains;
+use crate::packages::fetch::Packages;
+use crate::packages::trees::Trees;
+use crate::process::runs::Runs;
+use crate::process::shim::{BootTime, LeaseFile};
 
 /// A running heart.
 pub struct Running {
@@ -173,7 +176,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         snapshot: publish,
         work: BTreeMap::new(),
         builds: BTreeMap::new(),
-        housekeeping: crate::sync::Housekeeping::default(),
+        housekeeping: crate::instances::sync::Housekeeping::default(),
         pause: config.pause,
     };
     let instance_address = executor.address.clone();
@@ -312,12 +315,12 @@ impl Tasks {
         tasks.spawn(self.follower.run());
         tasks.spawn(self.reporter.run());
         tasks.spawn(self.watched.run());
-        tasks.spawn(crate::instance_logs::enforce_limits(
+        tasks.spawn(crate::output::instance_logs::enforce_limits(
             self.executor.directories.clone(),
             self.sync.assignments.clone(),
             self.ending.clone(),
         ));
-        tasks.spawn(crate::network::follow(
+        tasks.spawn(crate::instances::network::follow(
             self.executor.directories.clone(),
             self.sync.assignments.clone(),
             self.ending.clone(),
@@ -381,7 +384,7 @@ fn look(config: &Config, ending: CancellationToken) -> Result<StoredState, Error
     let planner = planner(config, &runs)?;
     let is_ours = |assignment: &Assignment| is_ours(assignment, config);
     let key = DiskKey::load(&directories.key()).map_err(prepare(directories.key()))?;
-    let assignment = kept_assignment::load(&directories.assignment(), &key, is_ours)
+    let assignment = stored_assignment::load(&directories.assignment(), &key, is_ours)
         .unwrap_or_else(|error| {
             tracing::error!(%error, "could not read the assignment on disk: waiting for a pacemaker");
             None

@@ -18,9 +18,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::http::{Connection, HttpResponse};
 use crate::load::Load;
-use crate::patience::eventually;
 use crate::pm::{PmOutput, pm_program};
 use crate::receiver::shared_directory;
+use crate::waiting::eventually;
 
 const ADMINISTRATOR_TOKEN: &str = "administrator-administrator-administrator";
 const NODE_TOKEN: &str = "node-node-node-node-node-node-node-node";

@@ -20,10 +20,10 @@ use tokio::process::Child;
 
 use crate::http::{Connection, HttpResponse};
 use crate::load::Load;
-use crate::patience::eventually;
 use crate::pm::PmOutput;
 use crate::receiver::shared_directory;
 use crate::views::{application, instances};
+use crate::waiting::eventually;
 
 pub use options::DevOptions;
 

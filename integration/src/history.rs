@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::patience::eventually;
+use crate::waiting::eventually;
 
 /// How long a pacemaker may take to answer before the next one is tried.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);

@@ -12,7 +12,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::http::Connection;
-use crate::patience::eventually;
+use crate::waiting::eventually;
 
 /// How long an answer may take before the request counts as failed.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);

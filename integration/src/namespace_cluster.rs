@@ -6,9 +6,9 @@
 
 mod agent;
 mod disks;
-mod lifelike;
 mod machine;
 mod packages_disk;
+mod realistic;
 mod views;
 
 use std::collections::BTreeMap;
@@ -24,9 +24,9 @@ use tempfile::TempDir;
 use crate::http::{Connection, HttpResponse};
 use crate::load::Load;
 use crate::network::{Network, seen_by};
-use crate::patience::eventually;
 use crate::pm::PmOutput;
 use crate::preloaded::Fault;
+use crate::waiting::eventually;
 
 use self::machine::Machine;
 

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
-use crate::patience::patience;
+use crate::waiting::patience;
 
 /// The `pm` that was built with the tests, in the parent of the test executable's directory.
 ///

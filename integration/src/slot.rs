@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, Result, ensure};
 use common::time::Timestamp;
 
-use crate::patience::lasts;
+use crate::waiting::lasts;
 
 const MINUTE_MS: u64 = 60_000;
 const MINUTES_OF_AN_HOUR: u64 = 60;

@@ -15,7 +15,7 @@ use pacemaker_core::cluster::CLUSTER_HOSTNAME_MAX_BYTES;
 use pacemaker_core::command::JoinTokenRecord;
 use pacemaker_core::records::cluster::ClusterSettings;
 
-use crate::authority::Authority;
+use crate::auth::authority::Authority;
 use crate::crash_point::CrashPoint;
 use crate::wall_clock::WallClock;
 

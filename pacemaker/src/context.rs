@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::replica::Replica;
-use crate::sealing::Sealer;
+use crate::auth::sealing::Sealer;
+use crate::consensus::replica::Replica;
 
 /// The cluster's state, the key to its secrets, and the administrator's hooks. Clones share them.
 #[derive(Clone, Debug)]

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use pacemaker_core::command::Rejection;
 
 use crate::config::ConfigError;
-use crate::identity::IdentityError;
+use crate::consensus::identity::IdentityError;
 use crate::raft::{OpenError, ProposeError};
 
 /// Why a pacemaker did not start, or stopped.

@@ -39,7 +39,6 @@ mod offers;
 mod openapi;
 mod packages;
 mod peer;
-mod people;
 mod protocol;
 mod recovery;
 mod registries;
@@ -63,6 +62,7 @@ mod tokens;
 mod upgrades;
 mod usage;
 mod user_tokens;
+mod users;
 mod visitor;
 mod watch;
 mod why;
@@ -97,32 +97,31 @@ use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::request_id::{MakeRequestUuid, PropagateRequestIdLayer, SetRequestIdLayer};
 use tower_http::trace::TraceLayer;
 
-use crate::authority::Authority;
-use crate::backups::BackupKeeper;
-use crate::blobs::{CronLogs, JobLogs, Packages};
-use crate::cluster_backup::BackupWriter;
+use crate::auth::authority::Authority;
+use crate::auth::passwords::Passwords;
+use crate::consensus::membership::Members;
+use crate::consensus::peer::Peers;
+use crate::consensus::peer_requests::Pacemakers;
+use crate::consensus::replica::Replica;
 use crate::context::ClusterContext;
-use crate::http::authentication::Gate;
-use crate::http::authentication::Guesses;
+use crate::duties::notifications::Sender;
+use crate::http::authentication::{Gate, Guesses};
+use crate::storage::backups::BackupKeeper;
+use crate::storage::blobs::{CronLogs, JobLogs, Packages};
+use crate::storage::cluster_backup::BackupWriter;
 
 pub(crate) use crate::http::authentication::{Attempts, TokenUses};
 pub(crate) use crate::http::certificates::Certificates;
 use crate::http::endpoint::Route;
 use crate::http::error::{ApiResult, Failure};
 use crate::http::fresh::ReadBarrier;
-use crate::instance_logs::InstanceLogs;
 use crate::leader::Leader;
-use crate::membership::Members;
-use crate::metrics::Metrics;
-use crate::node_requests::NodeRequests;
-use crate::notifications::Sender;
-use crate::one_off::OneOffs;
-use crate::passwords::Passwords;
-use crate::peer::Peers;
-use crate::peers::Pacemakers;
+use crate::monitoring::metrics::Metrics;
+use crate::monitoring::statistics::Rounds;
+use crate::nodes::one_off::OneOffs;
+use crate::nodes::requests::NodeRequests;
 use crate::raft::Proposer;
-use crate::replica::Replica;
-use crate::statistics::Rounds;
+use crate::storage::instance_logs::InstanceLogs;
 use crate::wall_clock::WallClock;
 
 /// How long open connections may take to finish when the server stops.
@@ -172,7 +171,7 @@ pub(crate) struct Api {
     pub(crate) context: ClusterContext,
     pub(crate) one_offs: OneOffs,
     /// Deploys newer images.
-    pub(crate) image_updates: crate::images::ImageUpdates,
+    pub(crate) image_updates: crate::duties::images::ImageUpdates,
     /// When the certificates of nodes expire.
     pub(crate) certificates: Certificates,
     /// This machine's key as a node.

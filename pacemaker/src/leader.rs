@@ -24,19 +24,19 @@ use common::time::{Span, Timestamp};
 use pacemaker_client::Connections;
 use pacemaker_core::Planner;
 use pacemaker_core::command::{Act, Command, Outcome};
-use pacemaker_core::sightings::Sightings;
+use pacemaker_core::node_reports::Sightings;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
+use crate::consensus::peer::{PeerResponse, Request};
+use crate::consensus::replica::Replica;
 use crate::leader::probe::Prober;
 use crate::leader::reach_checks::ReachChecker;
 use crate::leader::reports::LatestReports;
 use crate::leader::witnesses::{ReceivedReports, Witnesses};
-use crate::metrics::{Metrics, SightingLabel};
-use crate::peer::{PeerResponse, Request};
+use crate::monitoring::metrics::{Metrics, SightingLabel};
 use crate::raft::{Proposer, Status};
-use crate::replica::Replica;
 
 /// The longest time between two passes of a leader, and so how precisely it notices silent nodes.
 const TICK_INTERVAL: Duration = Duration::from_millis(500);

@@ -51,9 +51,9 @@ pub use self::recovery::{LostMember, RecoveryError, Survivor};
 use self::snapshot_files::SnapshotFiles;
 use self::state_machine::StateMachine;
 use self::types::{MemberNode, TypeConfig};
-use crate::metrics::Metrics;
-use crate::peer::{PeerAddress, Peers};
-use crate::replica::Replica;
+use crate::consensus::peer::{PeerAddress, Peers};
+use crate::consensus::replica::Replica;
+use crate::monitoring::metrics::Metrics;
 
 /// Entries between two snapshots. A restart applies at most about twice as many again, in well under a second.
 const SNAPSHOT_EVERY: u64 = 5_000;

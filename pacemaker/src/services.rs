@@ -40,8 +40,8 @@ use pacemaker_core::records::services::Offer;
 use pacemaker_core::services::Source;
 use serde_json::{Map, Value};
 
+use crate::auth::sealing::Sealer;
 use crate::context::ClusterContext;
-use crate::sealing::Sealer;
 use crate::services::servers::ManagedService;
 
 pub(crate) use self::beside::{DataBeside, Swap};

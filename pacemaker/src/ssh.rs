@@ -16,7 +16,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::person::PersonName;
+use common::user::PersonName;
 use russh::server::Config;
 use russh::{MethodKind, MethodSet};
 use tokio::net::TcpListener;
@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::quota::Quota;
 use crate::context::ClusterContext;
-use crate::one_off::OneOffs;
+use crate::nodes::one_off::OneOffs;
 
 /// Open connections in all. Each takes a descriptor that the router may need.
 const CONNECTIONS_MAX: usize = 512;

@@ -16,44 +16,46 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-use crate::autoscaling::Autoscaling;
-use crate::backups::{
+use crate::auth::sealing::Sealer;
+use crate::config::Config;
+use crate::consensus::founding::prepare_cluster;
+use crate::consensus::identity::{Identity, random_id};
+use crate::consensus::membership::{MachineChecker, Members, StatusSource};
+use crate::consensus::peer::{Credentials, Event, PeerAddress, Peers};
+use crate::consensus::peer_requests::Pacemakers;
+use crate::consensus::replica::Replica;
+use crate::consensus::thread;
+use crate::context::ClusterContext;
+use crate::crash_point::Crash;
+use crate::duties::autoscaling::Autoscaling;
+use crate::duties::canaries::Trials;
+use crate::duties::certificates::{CertificateKeeper, RenewalInformation};
+use crate::duties::crons::{self, CronParts};
+use crate::duties::crowded_disks::CrowdedDisks;
+use crate::duties::expiries::Expiries;
+use crate::duties::notifications::{Deliveries, Sources, Watching, WorstCase};
+use crate::duties::repositories::{AbandonedPreviews, Repositories};
+use crate::duties::runner::DutyLoop;
+use crate::duties::spreading::Spreading;
+use crate::duties::standbys::Standbys;
+use crate::error::Error;
+use crate::http::{self, Api, Attempts, Certificates, Logins, TokenUses};
+use crate::leader::LeaderLoop;
+use crate::monitoring::metrics::Metrics;
+use crate::monitoring::scraper;
+use crate::monitoring::statistics::Rounds;
+use crate::nodes::one_off::OneOffs;
+use crate::nodes::requests::NodeRequests;
+use crate::raft::{self, Proposer};
+use crate::services::ServiceDuty;
+use crate::ssh;
+use crate::storage::backups::{
     Archiver, BackupSchedule, Discards, JobProgress, OldDataDeletions, Recoveries, TestRestores,
     Upgrades,
 };
-use crate::blobs::Blobs;
-use crate::certificates::{CertificateKeeper, RenewalInformation};
-use crate::cluster_backup::ScheduledBackups;
-use crate::config::Config;
-use crate::context::ClusterContext;
-use crate::crash_point::Crash;
-use crate::crons::{self, CronParts};
-use crate::crowded_disks::CrowdedDisks;
-use crate::duties::DutyLoop;
-use crate::error::Error;
-use crate::expiries::Expiries;
-use crate::founding::prepare_cluster;
-use crate::http::{self, Api, Attempts, Certificates, Logins, TokenUses};
-use crate::identity::{Identity, random_id};
-use crate::instance_logs::InstanceLogs;
-use crate::leader::LeaderLoop;
-use crate::membership::{MachineChecker, Members, StatusSource};
-use crate::metrics::Metrics;
-use crate::node_requests::NodeRequests;
-use crate::notifications::{Deliveries, Sources, Watching, WorstCase};
-use crate::one_off::OneOffs;
-use crate::peer::{Credentials, Event, PeerAddress, Peers};
-use crate::peers::Pacemakers;
-use crate::raft::{self, Proposer};
-use crate::replica::Replica;
-use crate::repositories::{AbandonedPreviews, Repositories};
-use crate::sealing::Sealer;
-use crate::services::ServiceDuty;
-use crate::spreading::Spreading;
-use crate::standbys::Standbys;
-use crate::statistics::Rounds;
-use crate::trials::Trials;
-use crate::{scraper, ssh, thread};
+use crate::storage::blobs::Blobs;
+use crate::storage::cluster_backup::ScheduledBackups;
+use crate::storage::instance_logs::InstanceLogs;
 
 /// How long handing over the leadership waits for cron requests that are recorded but not sent: an instance accepts
 /// its connection within a few milliseconds.
@@ -200,7 +202,7 @@ async fn start_with(
         uses: TokenUses::default(),
         attempts: Attempts::default(),
         logins: Logins::default(),
-        image_updates: crate::images::ImageUpdates::new(proposer, &context),
+        image_updates: crate::duties::images::ImageUpdates::new(proposer, &context),
         context,
         one_offs,
         certificates: Certificates::default(),

@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use heart::shim::{ProcessRecord, request_stop};
+use heart::process::shim::{ProcessRecord, request_stop};
 
 use crate::error::Error;
 
@@ -68,7 +68,7 @@ pub fn stop_all(heart: &Path) -> Result<usize, Error> {
 mod tests {
     use std::fs;
 
-    use heart::shim::ProcessIdentity;
+    use heart::machine::processes::ProcessIdentity;
 
     use super::*;
 

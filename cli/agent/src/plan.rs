@@ -153,7 +153,7 @@ impl NodePlan {
             zone: self.zone.clone(),
             builds: self.builds,
             runtimes: if has_heart {
-                heart::runtime::offered()
+                heart::runtimes::offered()
             } else {
                 BTreeMap::new()
             },

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use common::api::nodes::{SHUTDOWN, ShutdownNotice};
 use common::node::Role;
-use heart::runtime::is_managed_server;
+use heart::runtimes::is_managed_server;
 use host::error_chain;
 use tokio::process::Command;
 use tokio::time::{Instant, MissedTickBehavior, timeout};

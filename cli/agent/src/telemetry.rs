@@ -52,8 +52,8 @@ pub(crate) fn start(path: &Path, stderr_level: LevelFilter) -> io::Result<()> {
 
 /// Modules that warn while the pacemaker is replaying its log and cannot respond.
 const EXPECTED_AT_START: [&str; 4] = [
-    "heart::follow",
-    "heart::report",
+    "heart::cluster::follow",
+    "heart::cluster::report",
     "router::report",
     "router::table",
 ];

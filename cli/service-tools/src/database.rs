@@ -1,5 +1,9 @@
 //! Uses the database's own programs. They get the credentials in variables, because other users can see arguments.
 
+pub(crate) mod export;
+pub(crate) mod import;
+pub(crate) mod test_restore;
+
 use std::io::{self, Read, Write as _};
 use std::net::{Shutdown, TcpStream};
 use std::os::unix::process::CommandExt as _;
@@ -9,7 +13,7 @@ use common::api::backups::TestDepth;
 use common::manifest::service::{DatabaseKind, loaded_database};
 use serde_json::{Map, Value};
 
-use super::{ClientTask, export, failed, import, test};
+use super::{ClientTask, failed};
 use crate::error::ToolError;
 
 /// A database, as `PM_SERVICES` has it.
@@ -74,7 +78,7 @@ impl Database {
             ClientTask::Backup => export::back_up(self),
             ClientTask::Import => import::import(self),
             ClientTask::Restore => import::restore(self),
-            ClientTask::Test => test::restore(self, TestDepth::Full),
+            ClientTask::Test => test_restore::restore(self, TestDepth::Full),
         }
     }
 

@@ -25,8 +25,8 @@ use host::remove_if_present;
 use self::archive::Part;
 use self::kept::{KeptFiles, carry, sync};
 use self::sqlite::Copies;
-use super::test::print_contents;
 use super::{ClientTask, DataBeside, failed};
+use crate::database::test_restore::print_contents;
 use crate::error::ToolError;
 
 /// The directory for data that arrives from another machine. No service can have this name.

@@ -6,11 +6,8 @@ mod database;
 mod directory;
 mod dump;
 mod error;
-mod export;
 mod failure;
-mod import;
 mod input;
-mod test;
 
 use std::path::PathBuf;
 
@@ -21,6 +18,7 @@ use common::manifest::service::KINDS;
 use serde_json::{Map, Value};
 
 use self::database::Database;
+
 pub use crate::error::ToolError;
 
 /// Arguments of `pm service client`.
@@ -114,7 +112,7 @@ pub fn run(arguments: &ClientArguments) -> Result<(), ToolError> {
             None => database.run(task),
         },
         (Service::Database(database), Some(name)) if beside.schema => {
-            test::restore(&database.other(name), TestDepth::Schema)
+            database::test_restore::restore(&database.other(name), TestDepth::Schema)
         }
         (Service::Database(database), Some(name)) => database.other(name).run(task),
         (Service::Directory(_) | Service::Bucket, Some(_)) => {

@@ -12,7 +12,7 @@ use clap::{Args, ValueHint};
 use common::node::Role;
 use heart::config::Isolation;
 
-use crate::value;
+use crate::terminal::value;
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ConfigurationArguments {

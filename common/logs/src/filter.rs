@@ -8,7 +8,6 @@ use common::api::logs::{LinePosition, LogLine};
 use common::time::Timestamp;
 use regex::bytes::{Regex, RegexBuilder};
 
-use crate::lines::after_last_line;
 use crate::stream::FoundLines;
 
 /// The most text that [`LastLines`] holds: over 3 KB for each of the most lines that can be asked for.
@@ -135,6 +134,11 @@ impl LastLines {
     pub fn into_lines(self) -> impl Iterator<Item = LogLine> {
         self.lines.into_values()
     }
+}
+
+/// The position after the last line ending.
+pub(crate) fn after_last_line(bytes: &[u8]) -> Option<usize> {
+    Some(bytes.iter().rposition(|byte| *byte == b'\n')? + 1)
 }
 
 #[cfg(test)]

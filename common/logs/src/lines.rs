@@ -6,7 +6,7 @@ use std::path::Path;
 
 use common::time::Timestamp;
 
-use crate::filter::Pattern;
+use crate::filter::{Pattern, after_last_line};
 use crate::segments::{Chunk, Segment, again_after_rotation, read_from, segments};
 use crate::times::times_in;
 
@@ -82,11 +82,6 @@ pub(crate) fn end_with_line(chunk: &mut Chunk, limit: usize) {
     if chunk.bytes.len() == limit {
         chunk.truncate(after_last_line(&chunk.bytes).unwrap_or(limit));
     }
-}
-
-/// The position after the last line ending.
-pub(crate) fn after_last_line(bytes: &[u8]) -> Option<usize> {
-    Some(bytes.iter().rposition(|byte| *byte == b'\n')? + 1)
 }
 
 /// The lines of a chunk that match. Times are read only if there are any.

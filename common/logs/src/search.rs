@@ -11,8 +11,8 @@ use std::ops::ControlFlow;
 use common::api::logs::{LogLine, LogSearch};
 use common::time::Timestamp;
 
-use crate::filter::{LastLines, Pattern};
-use crate::lines::{Line, after_last_line, end_with_line, lines_of};
+use crate::filter::{LastLines, Pattern, after_last_line};
+use crate::lines::{Line, end_with_line, lines_of};
 use crate::segments::{Segment, again_after_rotation, read_from, segments};
 use crate::stored::StoredLog;
 use crate::stream::FoundLines;

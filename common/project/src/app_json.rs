@@ -5,9 +5,9 @@ use common::manifest::service::REDIS;
 use serde_json::{Map, Value};
 
 use super::Source;
-use super::database::Database;
 use super::draft::{Cron, Draft, label};
 use super::python::settings_with;
+use crate::draft::database::Database;
 
 const FILE: &str = "app.json";
 /// Keys without an equivalent in a manifest, or with a different one.

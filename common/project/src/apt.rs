@@ -1,7 +1,7 @@
 //! Debian packages that a project names: Heroku's `Aptfile`, and `systempackages` of dotCloud and 30loops.
 
+use common::application::image::Ability;
 use common::application::is_debian_package;
-use common::image::Ability;
 
 use super::Source;
 use super::draft::Draft;

@@ -15,9 +15,9 @@ use common::manifest::service::POSTGRES;
 use common::manifest::tree::{Entry, Node};
 
 use super::Source;
-use super::database::Database;
 use super::docker::{USUAL_PORT, with_port};
 use super::draft::{Draft, Process, Program, WEB};
+use crate::draft::database::Database;
 
 pub(super) use application::draft;
 pub use variables::ComposeSettings;

@@ -14,7 +14,7 @@ pub(super) fn draft(name: &str, source: &Source<'_>) -> Option<Draft> {
     if !source.has(docker::FILE) || !MARKS.iter().any(|file| source.has_anywhere(file)) {
         return None;
     }
-    let mut draft = docker::image::draft(name, source);
+    let mut draft = crate::built_image::draft(name, source);
     draft.processes.last_mut()?.keys.insert("port", PORT.into());
     let mut of_procfile = Draft::new(name);
     procfile::add(source, &mut of_procfile);

@@ -4,18 +4,18 @@
 mod command;
 mod copy;
 mod file;
-pub(super) mod image;
 mod layout;
 
 use std::collections::BTreeMap;
 
+use common::application::image::absolute_path;
 use common::launch::quoted;
 use common::manifest::runtime;
 
 use super::Source;
 use super::draft::{Draft, Language, Program};
 use super::version::single;
-use super::write::taking_over;
+use crate::draft::write::taking_over;
 
 pub(super) use command::with_port;
 use command::{carried, shell};
@@ -211,4 +211,40 @@ fn last(instructions: &[Instruction]) -> Option<Instruction> {
         rest: text.join(" "),
         line: place.line,
     })
+}
+
+/// The volumes of a stage of a `Dockerfile`, by default the last, including those of the stages that it starts from.
+pub(crate) fn volumes(text: &str, target: Option<&str>) -> Vec<String> {
+    let (mut known, mut stages) = (BTreeMap::new(), BTreeMap::<String, Vec<String>>::new());
+    let mut stage = String::new();
+    for instruction in read(text) {
+        let rest = expand(&instruction.rest, &known);
+        match instruction.name.as_str() {
+            "ARG" | "ENV" => known.extend(variables(&rest)),
+            "FROM" if target.is_some_and(|target| target.eq_ignore_ascii_case(&stage)) => break,
+            "FROM" => {
+                let rest = rest.to_ascii_lowercase();
+                let mut words = rest
+                    .split_whitespace()
+                    .filter(|word| !word.starts_with("--"));
+                let inherited = words.next().and_then(|base| stages.get(base)).cloned();
+                words.nth(1).unwrap_or_default().clone_into(&mut stage);
+                stages.insert(stage.clone(), inherited.unwrap_or_default());
+            }
+            "VOLUME" => {
+                let paths = rest
+                    .split([' ', '\t', ',', '[', ']', '"', '\''])
+                    .filter_map(absolute_path);
+                stages
+                    .entry(stage.clone())
+                    .or_default()
+                    .extend(paths.filter(|path| !common::application::image::is_disposable(path)));
+            }
+            _ => {}
+        }
+    }
+    let mut paths = stages.remove(&stage).unwrap_or_default();
+    paths.sort();
+    paths.dedup();
+    paths
 }

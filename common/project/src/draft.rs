@@ -1,13 +1,17 @@
 //! A draft of a manifest, in which each part knows the file that it comes from.
 
+pub(crate) mod database;
+pub(crate) mod write;
+
 use std::collections::BTreeMap;
 
-use common::keep::KeptPath;
-use common::manifest::{runtime, service, variable_name};
+use common::application::keep::KeptPath;
+use common::manifest::service;
+use common::manifest::{runtime, variable_name};
 use serde_json::Value;
 
-use super::database::{self, Database};
 use super::{ComposeSettings, DetectedProject};
+use database::Database;
 
 /// The draft.
 #[derive(Debug)]
@@ -288,7 +292,7 @@ impl Draft {
             notices: notices
                 .map(|notice| with_name(notice, &self.name))
                 .collect(),
-            manifest: super::write::manifest(&self),
+            manifest: write::manifest(&self),
             settings: self.settings,
         }
     }

@@ -1,6 +1,6 @@
 //! The paths at which known frameworks and applications store their data.
 
-use common::keep::SQLITE_EXTENSIONS;
+use common::application::keep::SQLITE_EXTENSIONS;
 use serde_json::Value;
 
 use super::Source;

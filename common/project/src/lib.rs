@@ -17,9 +17,9 @@
 
 mod app_json;
 mod apt;
+mod built_image;
 mod compose;
 mod crontab;
-mod database;
 mod deno;
 mod divio;
 mod docker;
@@ -32,6 +32,7 @@ mod go;
 mod ini;
 mod java;
 mod keep;
+mod netlify;
 mod node;
 mod php;
 mod procfile;
@@ -40,22 +41,21 @@ mod ruby;
 mod rust;
 mod static_site;
 mod supervisord;
-mod thirty;
+mod thirty_loops;
 mod version;
-mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use common::api::runtimes::RuntimeView;
-use common::image::Ability;
+use common::application::image::Ability;
 use common::manifest::runtime::IMAGE;
 use toml::de::{DeTable, DeValue};
 
 use draft::Draft;
 
 pub use compose::ComposeSettings;
-pub use write::without_suggestions;
+pub use draft::write::without_suggestions;
 
 /// Files that indicate a language which can only be built with a manifest.
 const UNBUILT: [(&str, &str); 2] = [("build.sbt", "Scala"), ("project.clj", "Clojure")];
@@ -218,7 +218,7 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
     let of_divio = || divio::draft(name, source);
     let of_dockerfile = || {
         of_divio()
-            .unwrap_or_else(|| docker::image::draft(name, source))
+            .unwrap_or_else(|| built_image::draft(name, source))
             .finish()
     };
     if source.approach == Approach::Compose && has_compose {
@@ -231,7 +231,7 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
     }
     let usual = of_language(name, source);
     // The files of other platforms say how to run the project, so its containers are for development.
-    let of_platform = [procfile::FILE, thirty::FILE]
+    let of_platform = [procfile::FILE, thirty_loops::FILE]
         .iter()
         .chain(&dotcloud::FILES)
         .any(|file| source.has(file));
@@ -251,7 +251,7 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
     let is_better = |draft: &Draft| {
         source.can(Ability::Buildah)
             && !is_translated
-            && (draft.keep.is_empty() || docker::image::has_volumes(source))
+            && (draft.keep.is_empty() || built_image::has_volumes(source))
     };
     if is_open && has_dockerfile && usual.as_ref().map_or(true, is_better) {
         return Ok(of_dockerfile());
@@ -283,8 +283,8 @@ fn of_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
     } else if let Some(file) = dotcloud::add(source, &mut draft)? {
         tell_others(source, &mut draft, file);
         true
-    } else if thirty::add(source, &mut draft)? {
-        tell_others(source, &mut draft, thirty::FILE);
+    } else if thirty_loops::add(source, &mut draft)? {
+        tell_others(source, &mut draft, thirty_loops::FILE);
         true
     } else {
         let is_built = docker::add(source, &mut draft);
@@ -393,7 +393,9 @@ fn toml_text(file: &str, keys: &[&str]) -> Option<String> {
 /// A project with the files of several platforms has probably moved from one to another.
 fn tell_others(source: &Source<'_>, draft: &mut Draft, counts: &str) {
     let all = dotcloud::FILES.iter().chain(&compose::FILES);
-    let all = all.chain(&[thirty::FILE, docker::FILE, fly::FILE]).copied();
+    let all = all
+        .chain(&[thirty_loops::FILE, docker::FILE, fly::FILE])
+        .copied();
     for other in all.filter(|file| *file != counts && source.has(file)) {
         draft.notice(format!("{other} is not read, because {counts} is used"));
     }

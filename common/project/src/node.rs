@@ -11,7 +11,7 @@ use serde_json::Value;
 use self::packages::PackageManager;
 use super::draft::{Draft, Program};
 use super::version::VersionSource;
-use super::{Source, static_site};
+use super::{Source, netlify};
 
 const FILE: &str = "package.json";
 const VERSION: VersionSource = VersionSource {
@@ -133,7 +133,7 @@ fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value) {
     } else if let Some(path) = entry {
         draft.serve(Program::Shell(format!("node {}", quoted(path))), path);
     } else if let Some(name) = STARTS.into_iter().find(is_for_production)
-        && static_site::published(source).is_none()
+        && netlify::published(source).is_none()
     {
         draft.serve(Program::Shell(format!("npm run {name}")), FILE);
     }
@@ -303,7 +303,7 @@ fn uses(package: &Value, name: &str) -> bool {
 
 /// The site that the build creates, if it creates one.
 fn built(source: &Source<'_>, package: &Value) -> Option<Site> {
-    let published = static_site::published(source);
+    let published = netlify::published(source);
     let one_page = ONE_PAGE.iter().find(|(tool, _, _)| uses(package, tool));
     let has_program = package
         .get("main")

@@ -1,9 +1,8 @@
 //! `Procfile`: one process per line, as on Heroku and with foreman.
 
-use super::Source;
 use super::draft::{Command, Draft, Process, Program, WEB};
-use super::php;
-use super::write::taking_over;
+use super::{Source, php};
+use crate::draft::write::taking_over;
 
 pub(super) const FILE: &str = "Procfile";
 /// The names of release commands, on Heroku and on Divio.

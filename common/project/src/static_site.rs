@@ -4,8 +4,8 @@ use common::manifest::runtime;
 
 use super::draft::{Draft, Language, Program};
 use super::{SITES, Source, node, toml_text};
+use crate::netlify::{NETLIFY, published};
 
-const NETLIFY: &str = "netlify.toml";
 const MKDOCS: [&str; 2] = ["mkdocs.yml", "mkdocs.yaml"];
 const HUGO: [&str; 4] = [
     "hugo.toml",
@@ -13,17 +13,6 @@ const HUGO: [&str; 4] = [
     "hugo.json",
     "config/_default/hugo.toml",
 ];
-
-/// The directory that `netlify.toml` publishes, unless that of a server.
-pub(super) fn published(source: &Source<'_>) -> Option<String> {
-    let text = source.text(NETLIFY)?;
-    // With another base, the project is in that directory.
-    let is_here = toml_text(&text, &["build", "base"])
-        .is_none_or(|base| base.trim_matches(['.', '/']).is_empty());
-    let root = toml_text(&text, &["build", "publish"]).filter(|_| is_here)?;
-    let root = root.trim_start_matches("./").trim_matches('/');
-    (root != ".next").then(|| if root.is_empty() { "." } else { root }.to_owned())
-}
 
 /// Adds a Hugo site, which may also have the files of Go and Node.js; returns false for other projects.
 pub(super) fn add_hugo(source: &Source<'_>, draft: &mut Draft) -> bool {

@@ -4,7 +4,7 @@ use common::launch::quoted;
 
 use super::draft::{Draft, Process, Program};
 use super::ini;
-use super::write::taking_over;
+use crate::draft::write::taking_over;
 
 /// The default number of seconds until a program is killed.
 const USUAL_SECONDS: u32 = 10;

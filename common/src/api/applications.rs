@@ -11,6 +11,7 @@ use super::data_copies::DataCopy;
 use super::services::{BackupPlan, BackupView, EndedOrder, FailingBackup, OrderView};
 use super::upgrades::UpgradeView;
 use super::{Endpoint, FailingCron, Json, NoQuery};
+use crate::application::keep::KeptPath;
 use crate::assignment::Usage;
 use crate::digest::Digest;
 use crate::id::{
@@ -18,7 +19,6 @@ use crate::id::{
     PluginName, ServiceName, VersionId, VersionNumber, WorkspaceStub,
 };
 use crate::instance::{Failure, GoneInstance, InstanceGoal, InstanceState};
-use crate::keep::KeptPath;
 use crate::manifest::service::FILESYSTEM;
 use crate::origin::Origin;
 use crate::revision::Revision;

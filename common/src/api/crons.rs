@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Endpoint, Json, LOG_END, LOG_OFFSET, NoQuery, Text};
 use crate::id::{ApplicationId, InstanceId, InstanceTypeName, NodeId, RunId, VersionNumber};
+
+pub use crate::manifest::added_cron::NewCron;
 use crate::rights::UserRole;
 use crate::time::{Span, Timestamp};
 
@@ -106,31 +108,6 @@ pub struct RunLogQuery {
     /// The byte offset to start at.
     #[serde(default)]
     pub after: u64,
-}
-
-/// A request to add a cron. The fields have the same meanings and defaults as in a manifest.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct NewCron {
-    /// The name.
-    pub name: String,
-    /// The schedule, such as `30 3 * * *`.
-    pub runspec: String,
-    /// The path to request with GET; give either this or `command`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub uri: Option<String>,
-    /// The command to run in a new instance.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub command: Option<String>,
-    /// The instance type. If omitted, `web`, or else the first one that can run the cron.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub instance_type: Option<InstanceTypeName>,
-    /// The IANA name of the schedule's time zone.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub timezone: Option<String>,
-    /// The time limit of a run, such as `30m`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub timeout: Option<String>,
 }
 
 /// A cron of an application: its definition, and its state.

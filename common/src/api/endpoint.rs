@@ -12,8 +12,8 @@ use crate::id::{
     WorkspaceStub,
 };
 use crate::node::Role;
-use crate::person::PersonName;
 use crate::rights::UserRole;
+use crate::user::PersonName;
 
 /// An HTTP method on a path.
 ///

@@ -5,9 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{Endpoint, Json, NoQuery};
 use crate::id::{ApplicationId, ApplicationName, ChannelId, WorkspaceStub};
-use crate::person::PersonName;
 use crate::rights::UserRole;
 use crate::secret::Secret;
+use crate::user::PersonName;
 
 /// List the channels that the caller may see.
 pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<ChannelView>>> = Endpoint::get(

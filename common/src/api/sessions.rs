@@ -3,14 +3,14 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::people::RoleView;
+use super::users::RoleView;
 use super::{Access, Endpoint, Json, NoQuery, Reply};
 use crate::api::Content;
 use crate::digest::Digest;
-use crate::person::PersonName;
 use crate::rights::UserRole;
 use crate::secret::Secret;
 use crate::time::Timestamp;
+use crate::user::PersonName;
 
 /// Log in.
 pub const LOG_IN: Endpoint<(), NoQuery, Json<LogInRequest>, Json<SessionView>> = Endpoint::post(

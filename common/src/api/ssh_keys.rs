@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Access, Endpoint, Json, NoQuery};
 use crate::id::TokenId;
-use crate::person::PersonName;
 use crate::time::Timestamp;
+use crate::user::PersonName;
 
 /// List your keys; administrators see all.
 pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<SshKeyView>>> = Endpoint::get(

@@ -8,7 +8,6 @@ use crate::id::{
     ApplicationId, ApplicationName, InstanceId, InstanceTypeName, NodeId, VersionNumber,
     WorkspaceStub,
 };
-use crate::statistics::Question;
 use crate::time::{Span, Timestamp};
 
 /// Read the metrics of applications.
@@ -188,4 +187,23 @@ pub struct NodePoint {
     /// The least free space on the disk with its data directory, in bytes.
     #[serde(default)]
     pub disk_free: u64,
+}
+
+/// A pacemaker's query to a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Question {
+    /// The start of the first step, in seconds since 1970, by the pacemaker's clock.
+    pub from: u64,
+    /// The length of each step in seconds.
+    pub step: u64,
+    /// The number of steps.
+    pub count: u64,
+    /// The level of detail; without it, applications are left out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<SeriesOf>,
+    /// Only this application.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub application: Option<ApplicationId>,
+    /// The current time by the pacemaker's clock.
+    pub now: Timestamp,
 }

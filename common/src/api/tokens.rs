@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 use super::{Access, Endpoint, Json, NoQuery};
 use crate::digest::Digest;
 use crate::id::{ApplicationId, TokenId, WorkspaceStub};
-use crate::person::PersonName;
 use crate::rights::UserRole;
 use crate::time::{Span, Timestamp};
+use crate::user::PersonName;
 
 /// List the tokens that the caller may revoke: all for an administrator, their own for others.
 pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<TokenView>>> = Endpoint::get(

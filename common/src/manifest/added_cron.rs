@@ -1,15 +1,16 @@
 //! Checks a cron that is added by command, with the rules and defaults of a manifest.
 
-use crate::api::crons::NewCron;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
 use crate::application::{CronMethod, CronSpec, MissedPolicy, Overlap};
 use crate::cron::{Schedule, Zone};
-use crate::id::CronName;
+use crate::id::{CronName, InstanceTypeName};
 use crate::launch::shell::meant_for_a_shell;
-
-use super::cross::shell_words_in_words;
-use super::format::default;
-use super::quantity;
-use super::rule::{self, Rule};
+use crate::manifest::cross_checks::shell_words_in_words;
+use crate::manifest::format::default;
+use crate::manifest::quantity;
+use crate::manifest::rule::{self, Rule};
 
 /// A value of a new cron is not allowed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -17,6 +18,31 @@ use super::rule::{self, Rule};
 pub struct NewCronError {
     what: &'static str,
     reason: String,
+}
+
+/// A request to add a cron. The fields have the same meanings and defaults as in a manifest.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewCron {
+    /// The name.
+    pub name: String,
+    /// The schedule, such as `30 3 * * *`.
+    pub runspec: String,
+    /// The path to request with GET; give either this or `command`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uri: Option<String>,
+    /// The command to run in a new instance.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+    /// The instance type. If omitted, `web`, or else the first one that can run the cron.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instance_type: Option<InstanceTypeName>,
+    /// The IANA name of the schedule's time zone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timezone: Option<String>,
+    /// The time limit of a run, such as `30m`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<String>,
 }
 
 impl NewCron {

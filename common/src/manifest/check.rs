@@ -1,6 +1,6 @@
 //! Checks the tree against the tables of the format, and collects the faults.
 //!
-//! This covers everything that depends on a single value. Rules for several values are in [`cross`](super::cross). The
+//! This covers everything that depends on a single value. Rules for several values are in [`cross`](super::cross_checks). The
 //! tree's depth is bounded, so recursion is safe.
 
 mod free;

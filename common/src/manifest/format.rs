@@ -12,9 +12,8 @@ use super::limits::{
     COMMANDS_MAX, CRONS_MAX, HOSTNAMES_MAX, INSTANCE_TYPES_MAX, QUANTITY_MAX, SCRIPTS_MAX,
     SERVICES_MAX,
 };
-use super::quantity;
-use super::rule;
 use super::shape::{Key, List, Shape, Table};
+use super::{quantity, rule};
 
 /// The only version of the format.
 pub(super) const FORMAT: u64 = 1;
@@ -121,7 +120,7 @@ static APPLICATION: Table = Table {
 static KEEP: List = List {
     of: Shape::Text(&rule::KEPT_PATH),
     least: 0,
-    most: crate::keep::PATHS_MAX,
+    most: crate::application::keep::PATHS_MAX,
 };
 
 static PREPARE: Table = Table {

@@ -14,6 +14,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+use super::check::whole_number;
+use super::format::default;
+use super::format::plugins::{LASTING_DIRECTORIES, PYTHON_PACKAGES};
+use super::quantity;
+use super::rule::routed_hostname;
+use super::tree::{Content, Node, Position, Scalar};
+use crate::application::keep::KeptPath;
 use crate::application::{
     HOME, HealthSpec, HttpsSpec, InstanceTypeSpec, Limits, LogRetention, PlacementSpec,
     PrepareSpec, ReleaseSpec, ServiceSpec, ShellScript, StopSignal, StopSpec, TimeoutsSpec,
@@ -22,16 +29,8 @@ use crate::application::{
 use crate::id::{
     ApplicationName, HostPattern, InstanceTypeName, NameError, PluginName, ServiceName,
 };
-use crate::keep::KeptPath;
 use crate::secret::Hidden;
 use crate::time::Span;
-
-use super::check::whole_number;
-use super::format::default;
-use super::format::plugins::{LASTING_DIRECTORIES, PYTHON_PACKAGES};
-use super::quantity;
-use super::rule::routed_hostname;
-use super::tree::{Content, Node, Position, Scalar};
 
 /// A value that passed the checks but cannot be read.
 #[derive(Debug)]
@@ -193,7 +192,10 @@ fn instance_type(
     let name = name(need(node, "name")?, InstanceTypeName::parse)?;
     let runtime = runtime::program(launch, &name)?;
     let (start_timeout, grace) = match runtime.image() {
-        Some(_) => (crate::image::START_TIMEOUT, crate::image::STOP_GRACE),
+        Some(_) => (
+            crate::application::image::START_TIMEOUT,
+            crate::application::image::STOP_GRACE,
+        ),
         None => (default::START_TIMEOUT, StopSpec::default().grace),
     };
     let scale = node.get("scale").map(serving::scale).transpose()?;

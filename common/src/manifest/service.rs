@@ -6,19 +6,14 @@ mod mysql;
 mod postgres;
 mod redis;
 
-use super::shape::{KnownPlugin, Parameters, Table};
 use crate::application::StopSignal;
 use crate::id::ServiceName;
+use crate::manifest::shape::{KnownPlugin, Parameters, Table};
 
 pub use self::mysql::MYSQL;
 pub use self::postgres::POSTGRES;
 pub use self::redis::REDIS;
-
-/// A service that exists outside the platform. Its parameters are its credentials.
-pub const PARAMETERS: &str = "paasmaker.service.parameters";
-
-/// A directory that persists across versions, on the node where it was first used.
-pub const FILESYSTEM: &str = "paasmaker.service.filesystem";
+pub use crate::application::{ATTACHED, FILESYSTEM, PARAMETERS};
 
 /// Where processes see such directories.
 pub const DIRECTORIES: &str = "/data";
@@ -32,9 +27,6 @@ pub const BUCKET: &str = "paasmaker.service.s3bucket";
 
 /// A service that an administrator's hook provides.
 pub const PROGRAM: &str = "paasmaker.service.program";
-
-/// A service of another application, added by `pm service attach`.
-pub const ATTACHED: &str = "paasmaker.service.attached";
 
 /// The account that creates other accounts on managed servers.
 pub const ADMINISTRATOR: &str = "paasmaker";

@@ -2,8 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::statistics::{POINTS_MAX, STATISTICS_MAX_SECONDS, SeriesOf, StatisticsQuery};
-use crate::id::ApplicationId;
+use crate::api::statistics::{POINTS_MAX, Question, STATISTICS_MAX_SECONDS, StatisticsQuery};
 use crate::time::{Span, Timestamp};
 
 /// Seconds in a minute, and in the hour for which metrics by the second are kept.
@@ -97,25 +96,6 @@ impl Window {
         let moves = self.step.checked_div(MINUTE).unwrap_or(1);
         Span::seconds(moves.clamp(1, MINUTE))
     }
-}
-
-/// A pacemaker's query to a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Question {
-    /// The start of the first step, in seconds since 1970, by the pacemaker's clock.
-    pub from: u64,
-    /// The length of each step in seconds.
-    pub step: u64,
-    /// The number of steps.
-    pub count: u64,
-    /// The level of detail; without it, applications are left out.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub by: Option<SeriesOf>,
-    /// Only this application.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub application: Option<ApplicationId>,
-    /// The current time by the pacemaker's clock.
-    pub now: Timestamp,
 }
 
 impl Question {

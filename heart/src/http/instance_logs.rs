@@ -1,7 +1,7 @@
 //! The routes for the output of instances: reading one log by offset, searching all, and listing them.
 //!
 //! Offsets count bytes since the instance's first output. The log of a removed instance is read from where it is
-//! [kept](crate::kept_logs), and has an end.
+//! [kept](crate::output::retained_logs), and has an end.
 
 use std::io;
 use std::path::Path;
@@ -26,8 +26,8 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::problem;
-use crate::directories::Directories;
-use crate::instance_logs;
+use crate::machine::directories::Directories;
+use crate::output::instance_logs;
 
 /// The most bytes in one response.
 const ANSWER_MAX_BYTES: usize = 256 * 1024;

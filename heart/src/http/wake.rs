@@ -10,7 +10,7 @@ use pacemaker_client::Gate;
 use pacemaker_client::tls::PeerIdentity;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::sync::WakeRequest;
+use crate::instances::sync::WakeRequest;
 
 /// Requests that may wait for the main loop. If the queue is full, others wait before it.
 const REQUESTS_MAX: usize = 256;

@@ -12,7 +12,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use crate::sandbox::Usages;
+use crate::instances::snapshot::Usages;
 
 /// The labels of a series; none for totals.
 type Labels = Vec<(&'static str, String)>;

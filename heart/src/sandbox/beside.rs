@@ -10,7 +10,7 @@ use nix::sched::{CloneFlags, setns};
 use rustix::process::geteuid;
 
 use super::{Sandbox, said};
-use crate::shim::ProcessIdentity;
+use crate::machine::processes::ProcessIdentity;
 
 impl Sandbox {
     /// Puts future children of the calling process into the instance's PID namespace.

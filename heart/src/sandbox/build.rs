@@ -14,12 +14,11 @@ use rustix::fs::{Mode, OFlags, ResolveFlags, mkdirat, openat, openat2};
 use rustix::io::Errno;
 use rustix::process::{chdir, getegid, geteuid};
 
-use super::{
-    Files, LAYER_FILES, LAYER_WORK, Mount, NODE_SETTINGS, SETTINGS, Sandbox, read_only, said,
-};
+use super::{Files, LAYER_WORK, Mount, NODE_SETTINGS, SETTINGS, Sandbox, read_only, said};
+use crate::machine::directories::LAYER_FILES;
 
 /// An empty directory in the heart's directory, on which a sandbox is built.
-pub(super) const SITE: &str = "house";
+pub(crate) const SITE: &str = "house";
 
 /// The name of every application's user in the sandbox.
 const USER: &str = "app";

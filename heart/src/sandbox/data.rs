@@ -1,10 +1,9 @@
 //! Directories that outlive instances and versions (`paasmaker.service.filesystem`).
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use common::assignment::{REPLACED_FILES, service_of_directory};
 use common::manifest::service::{ALL_DIRECTORIES, DIRECTORIES};

@@ -19,7 +19,7 @@ use nix::mount::{MsFlags, mount};
 use serde::{Deserialize, Serialize};
 
 use super::priority::{Priority, enabled_controllers};
-use crate::control_groups::{ACCOUNTING, CONTROLLERS, field, number, used_memory};
+use crate::machine::control_groups::{ACCOUNTING, CONTROLLERS, field, number, used_memory};
 
 /// The period over which a share of the processors is measured, in microseconds.
 const PERIOD: u64 = 100_000;
@@ -166,7 +166,7 @@ impl Group {
     }
 
     /// Moves the calling process into the group, unless it started there.
-    pub(super) fn join(&self) -> io::Result<()> {
+    pub(crate) fn join(&self) -> io::Result<()> {
         if let Some(place) = self.places.get("") {
             let members = place.join("cgroup.procs");
             return match fs::read(&members)?.is_empty() {
@@ -180,7 +180,7 @@ impl Group {
     }
 
     /// Mounts the group at `at`, where its processes look for it. They see it as the root group.
-    pub(super) fn show(&self, at: &Path) -> io::Result<()> {
+    pub(crate) fn show(&self, at: &Path) -> io::Result<()> {
         let bind = |place: &PathBuf, at: &Path| {
             mount(
                 Some(place),
@@ -270,7 +270,7 @@ impl Group {
                         if error.kind() == io::ErrorKind::ResourceBusy
                             && Instant::now() < deadline =>
                     {
-                        crate::shim::pause();
+                        crate::machine::processes::pause();
                     }
                     removed => {
                         removed?;

@@ -4,11 +4,10 @@
 //! weight against the agent whenever the instances are idle.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
-use crate::control_groups::{CONTROLLERS, ROOT, first_version};
+use crate::machine::control_groups::{CONTROLLERS, ROOT, first_version};
 
 /// The kernel's default weight in version 2.
 const ORDINARY_WEIGHT: u64 = 100;

@@ -49,7 +49,7 @@ const PROJECTS: u32 = 1 << 31;
 const COUNTER: &str = "projects";
 
 /// True if the file system of this empty directory supports project quotas.
-pub(super) fn works(heart: &Path, directory: &Path) -> io::Result<bool> {
+pub(crate) fn works(heart: &Path, directory: &Path) -> io::Result<bool> {
     if !is_kept(directory)? {
         return Ok(false);
     }
@@ -73,7 +73,7 @@ fn has_option(mounts: &str, device: &str) -> bool {
 
 /// Applies one limit to everything in these directories together, including new files. Without a limit, it removes the
 /// old one. The first directory keeps the project that it has, whichever version of `pm` chose it.
-pub(super) fn hold(heart: &Path, directories: &[PathBuf], limit: Option<u64>) -> io::Result<()> {
+pub(crate) fn hold(heart: &Path, directories: &[PathBuf], limit: Option<u64>) -> io::Result<()> {
     let Some(first) = directories.first() else {
         return Ok(());
     };

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use common::assignment::{AssignedInstance, InstanceReport};
 use common::instance::InstanceState;
 use common::time::Span;
-use heart::shim::{ExitRecord, ProcessRecord};
+use heart::process::shim::{ExitRecord, ProcessRecord};
 use rustix::process::{Pid, Signal};
 
 use crate::node::{Node, eventually, lives};
@@ -191,7 +191,7 @@ async fn an_exclusive_instance_of_a_machine_that_was_paused_is_killed_at_once_wh
     pause.tick().await;
     pause.tick().await;
     let log = node.instance_directory(1).join("log");
-    let before = heart::shim::log::length(&log).unwrap();
+    let before = heart::process::shim::log::length(&log).unwrap();
     // The shim comes last, because it kills the application at once.
     for pid in [running.pid.unwrap(), shim] {
         signal(pid, Signal::CONT);
@@ -199,7 +199,7 @@ async fn an_exclusive_instance_of_a_machine_that_was_paused_is_killed_at_once_wh
     ends(&running).await;
 
     // In the second of grace that it would have otherwise, it would write twenty lines.
-    let words = heart::shim::log::length(&log).unwrap() - before;
+    let words = heart::process::shim::log::length(&log).unwrap() - before;
     assert!(words <= 8 * 6, "{words} bytes");
 }
 

@@ -361,7 +361,7 @@ async fn output_is_read_from_the_node_by_who_may() {
         "both lines",
         || {
             let log = node.instance_directory(1).join("log");
-            (heart::shim::log::length(&log).unwrap() == 13).then_some(())
+            (heart::process::shim::log::length(&log).unwrap() == 13).then_some(())
         },
         String::new,
     )

@@ -5,11 +5,13 @@ mod archives;
 #[cfg(test)]
 mod builds;
 #[cfg(test)]
+mod crash_output;
+#[cfg(test)]
+mod disk_space;
+#[cfg(test)]
 mod faults;
 #[cfg(test)]
 mod fence;
-#[cfg(test)]
-mod last_words;
 #[cfg(test)]
 mod lifecycle;
 #[cfg(test)]
@@ -21,13 +23,11 @@ mod pacemaker;
 #[cfg(test)]
 mod recovery;
 #[cfg(test)]
-mod room;
-#[cfg(test)]
 mod runtimes;
 #[cfg(test)]
 mod sandbox;
 #[cfg(test)]
-mod several;
+mod several_pacemakers;
 #[cfg(test)]
 mod shim;
 #[cfg(test)]

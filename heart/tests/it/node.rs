@@ -274,7 +274,7 @@ impl Drop for Node {
             for run in ["run", "startup"] {
                 let run = directory.path().join(run);
                 if let Ok(id) = id {
-                    drop(heart::shim::kill_tree(&run, InstanceId(id)));
+                    drop(heart::process::shim::kill_tree(&run, InstanceId(id)));
                 }
             }
         }

@@ -6,9 +6,8 @@ use common::assignment::{AssignedInstance, HeartReport};
 use common::id::{Generation, InstanceId};
 use common::instance::{InstanceGoal, InstanceState};
 use common::time::Span;
-use heart::CrashPoint;
-use heart::crash_point;
-use heart::shim::{ExitRecord, ProcessRecord};
+use heart::process::shim::{ExitRecord, ProcessRecord};
+use heart::{CrashPoint, crash_point};
 use rustix::process::{Pid, Signal};
 
 use crate::node::{Node, ask, eventually, lives, script};
@@ -444,7 +443,7 @@ async fn moved_data_directory_is_used_only_in_its_new_place() {
     node.stop().await;
     let run = node.instance_directory(1).join("run");
     let shim = ProcessRecord::read(&run).unwrap().unwrap().shim;
-    heart::shim::request_stop(&shim).unwrap();
+    heart::process::shim::request_stop(&shim).unwrap();
     eventually("its end", || (!shim.is_alive()).then_some(()), String::new).await;
 
     let old = node.data();

@@ -12,8 +12,7 @@ use common::application::Limits;
 use common::assignment::{AssignedInstance, Files, HeartReport, InstanceReport, Isolation};
 use common::id::{ApplicationId, InstanceId, VersionId};
 use common::instance::InstanceState;
-use heart::CrashPoint;
-use heart::crash_point;
+use heart::{CrashPoint, crash_point};
 use testing::{Need, need};
 
 use crate::node::{Node, eventually, lives, script};
@@ -55,7 +54,7 @@ fn inputs(node: &Node, application: u64, id: u64, command: &str) -> AssignedInst
 
 fn output(node: &Node, id: u64) -> String {
     let log = node.instance_directory(id).join("log");
-    let chunk = heart::shim::log::read(&log, 0, 1 << 20);
+    let chunk = heart::process::shim::log::read(&log, 0, 1 << 20);
     chunk.map_or_else(
         |_| String::new(),
         |chunk| String::from_utf8_lossy(&chunk.bytes).into_owned(),
@@ -319,7 +318,7 @@ async fn nothing_is_left_of_a_sandbox_whose_heart_or_shim_was_killed_at_any_step
                 BTreeSet::from([running.pid.unwrap()]),
                 "{point:?}"
             );
-            let shim = heart::shim::ProcessRecord::read(&directory.join("run"))
+            let shim = heart::process::shim::ProcessRecord::read(&directory.join("run"))
                 .unwrap()
                 .unwrap()
                 .shim;

@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 
 use common::id::InstanceId;
 use common::time::Span;
-use heart::shim::{
-    Ending, ExitRecord, LogLimits, ProcessIdentity, ProcessRecord, Spawner, Started, call_off,
-    kill_tree, kill_tree_of, log, request_stop,
+use heart::machine::processes::ProcessIdentity;
+use heart::process::shim::{
+    Ending, ExitRecord, LogLimits, ProcessRecord, Spawner, Started, call_off, kill_tree,
+    kill_tree_of, log, request_stop,
 };
 use testing::{SmallDisk, need, require};
 

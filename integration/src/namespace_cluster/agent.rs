@@ -7,8 +7,8 @@ use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::Signal;
 
 use super::NamespaceCluster;
-use crate::patience::eventually;
 use crate::preloaded::Fault;
+use crate::waiting::eventually;
 
 impl NamespaceCluster {
     /// Starts the agent of a machine that has joined or creates the cluster.

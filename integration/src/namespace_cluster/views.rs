@@ -13,8 +13,8 @@ use common::time::Span;
 use super::NamespaceCluster;
 use crate::application::TestApp;
 use crate::http::HttpResponse;
-use crate::patience::{eventually, lasts};
 use crate::views::{application, instances};
+use crate::waiting::{eventually, lasts};
 
 /// Nodes that reported within two report intervals are considered alive.
 const HEARD: Span = Span::seconds(1);

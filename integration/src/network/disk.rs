@@ -12,7 +12,7 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context as _, Result, ensure};
 
 use super::tools::run;
-use crate::patience::eventually;
+use crate::waiting::eventually;
 
 /// The file that fills a disk.
 const BALLAST: &str = "ballast";

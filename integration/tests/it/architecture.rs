@@ -133,17 +133,8 @@ const CONFINED: [(&str, &[&str]); 6] = [
 /// role puts its routes together.
 const COMPOSING: [&str; 4] = ["api.rs", "lib.rs", "role.rs", "start.rs"];
 
-/// Crates whose modules, those that `lib.rs` or `main.rs` names, import each other in no circle; and folders that only sort
-/// modules, which count one by one.
-const LAYERED: [(&str, &[&str]); 4] = [
-    ("cli", &[]),
-    ("pacemaker", &[]),
-    ("pacemaker/core", &[]),
-    (
-        "router",
-        &["connections", "http", "statistics", "table", "upstream"],
-    ),
-];
+/// Folders of the router that have code of their own, but whose modules still count one by one.
+const ROUTER_FOLDERS: [&str; 5] = ["connections", "http", "statistics", "table", "upstream"];
 
 fn root() -> PathBuf {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
@@ -272,64 +263,93 @@ fn found_in_pacemaker(sources: &[Source], word: &str) -> bool {
 /// The module of a path such as `proxy/backends.rs` or `http::headers::Names`.
 fn module<'a>(mut path: impl Iterator<Item = &'a str>, folders: &[&str]) -> String {
     let first = path.next().unwrap_or_default();
-    let is_module = |name: &&str| name.starts_with(char::is_lowercase) && *name != "rs";
+    let is_module = |name: &&str| name.starts_with(char::is_lowercase);
     match path.next().filter(is_module) {
         Some(second) if folders.contains(&first) => format!("{first}::{second}"),
         _ => first.to_owned(),
     }
 }
 
-/// Which modules each module below `directory` names in its code. All of a module's files are one, and its
-/// tests may look anywhere.
+/// The modules below `directory` that only list others. Those count one by one.
+fn folders<'a>(sources: &'a [Source], directory: &str) -> Vec<&'a str> {
+    let is_list = |source: &&Source| {
+        source
+            .text
+            .lines()
+            .all(|line| line.is_empty() || line.starts_with("//") || line.contains("mod "))
+    };
+    sources
+        .iter()
+        .filter(is_list)
+        .filter_map(|source| source.path.strip_prefix(directory)?.strip_suffix(".rs"))
+        .collect()
+}
+
+/// The paths with `crate::` or `super::` in the code of the module `here`, from the root of the crate.
+fn paths<'a>(code: &'a str, here: &[&'a str]) -> Vec<Vec<&'a str>> {
+    let is_path = |letter: char| letter.is_alphanumeric() || "_:".contains(letter);
+    let mut found = Vec::new();
+    let starts = code
+        .match_indices("crate::")
+        .chain(code.match_indices("super::"));
+    for (before, text) in starts.map(|(start, _)| code.split_at(start)) {
+        if before.ends_with(is_path) {
+            continue;
+        }
+        let (path, rest) = text.split_at(text.find(|letter| !is_path(letter)).unwrap());
+        let list = rest
+            .strip_prefix('{')
+            .and_then(|rest| rest.split('}').next());
+        for item in list.unwrap_or_default().split(',') {
+            let mut resolved = here.to_vec();
+            for part in path.split("::").chain(item.trim().split("::")) {
+                match part {
+                    "crate" => resolved.clear(),
+                    "super" => {
+                        resolved.pop();
+                    }
+                    "" | "self" => {}
+                    name => resolved.push(name),
+                }
+            }
+            found.push(resolved);
+        }
+    }
+    found
+}
+
+/// The modules that each module below `directory` names. All of a module's files count as one, without their tests.
 fn imports(
     sources: &[Source],
     directory: &str,
     folders: &[&str],
 ) -> BTreeMap<String, BTreeSet<String>> {
-    let is_part = |character: char| character.is_alphanumeric() || character == '_';
     let mut imports = BTreeMap::<String, BTreeSet<String>>::new();
     for source in sources {
         let Some(path) = source.path.strip_prefix(directory) else {
             continue;
         };
-        let module = module(path.split(['/', '.']), folders);
-        if module == "lib" || path.ends_with("tests.rs") {
+        if path == "lib.rs" || path.ends_with("tests.rs") {
             continue;
         }
-        let code = source.text.split("#[cfg(test)]\nmod tests").next().unwrap();
-        let lines = code.lines().map(str::trim_start);
-        let code: String = lines.filter(|line| !line.starts_with("//")).collect();
-        let named = code.split("crate::").skip(1).flat_map(|path| {
-            let word = |text: &'_ str| {
-                text.split(|letter| !is_part(letter))
-                    .next()
-                    .unwrap()
-                    .to_owned()
-            };
-            match path.strip_prefix('{') {
-                Some(several) => {
-                    let several = several.split('}').next().unwrap().split(',');
-                    several.map(|path| word(path.trim())).collect()
-                }
-                None => vec![
-                    path.split("::")
-                        .take(2)
-                        .map(word)
-                        .collect::<Vec<_>>()
-                        .join("::"),
-                ],
-            }
-        });
-        imports.entry(module).or_default().extend(named);
-    }
-    let modules: BTreeSet<String> = imports.keys().cloned().collect();
-    for (module, imported) in &mut imports {
-        let all = std::mem::take(imported).into_iter();
-        let known = all.map(|path| match path.split_once("::") {
-            Some((first, _)) if !modules.contains(&path) => first.to_owned(),
-            _ => path,
-        });
-        *imported = known.filter(|name| name != module).collect();
+        let here: Vec<&str> = path.trim_end_matches(".rs").split('/').collect();
+        let own = module(here.iter().copied(), folders);
+        let code = source
+            .text
+            .split("#[cfg(test)]\nmod tests {")
+            .next()
+            .unwrap();
+        let lines = code.split_inclusive('\n');
+        let code: String = lines
+            .filter(|line| !line.trim_start().starts_with("//"))
+            .collect();
+        let named = paths(&code, &here)
+            .into_iter()
+            .map(|path| module(path.into_iter(), folders));
+        imports
+            .entry(own.clone())
+            .or_default()
+            .extend(named.filter(|name| *name != own));
     }
     imports
 }
@@ -423,9 +443,17 @@ fn axum_is_named_only_by_http_modules() {
 fn modules_import_each_other_in_no_circle() {
     let sources = sources();
 
-    for (name, folders) in LAYERED {
-        let mut left = imports(&sources, &format!("{name}/src/"), folders);
-        assert!(!left.is_empty(), "{name} has no modules");
+    for package in packages() {
+        let name = &package.name;
+        let directory = package.manifest_path.with_file_name("src");
+        let directory = format!("{}/", directory.strip_prefix(root()).unwrap().display());
+        let mut folders = folders(&sources, &directory);
+        folders.extend(ROUTER_FOLDERS.iter().filter(|_| name == "router"));
+        let mut left = imports(&sources, &directory, &folders);
+        assert!(
+            !left.is_empty() || name == "workspace-features",
+            "{name} has no modules"
+        );
         let mut before = 0;
         while before != left.len() {
             before = left.len();

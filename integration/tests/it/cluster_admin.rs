@@ -3,10 +3,10 @@
 //! Each machine is a `pm agent` of its own on a port of this machine; nothing here needs root.
 
 mod databases;
-mod people;
 mod pushes;
 mod recovery;
 mod releases;
+mod users;
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};

@@ -1,13 +1,13 @@
 //! Databases of applications, on servers that an administrator offers and on those of the cluster.
 
+mod activity;
 pub(crate) mod backups;
 pub(crate) mod bucket;
 mod dumps;
-mod dying;
 mod extensions;
 pub(crate) mod gate;
 mod heroku;
-mod inside;
+mod leader_loss;
 mod managed;
 mod moment;
 mod mysql;

@@ -21,6 +21,8 @@ mod console;
 #[cfg(test)]
 mod contract;
 #[cfg(test)]
+mod crash_output;
+#[cfg(test)]
 mod crons;
 #[cfg(test)]
 mod current_project;
@@ -56,8 +58,6 @@ mod keep;
 mod kinds;
 #[cfg(test)]
 mod languages;
-#[cfg(test)]
-mod last_words;
 #[cfg(test)]
 mod leaks;
 #[cfg(test)]

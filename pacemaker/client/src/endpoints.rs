@@ -9,11 +9,11 @@ use bytes::Bytes;
 use common::api::{Endpoint, Form, Json, Names, NoQuery, Watch, WatchQuery};
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _};
-use reqwest::{Method, RequestBuilder, Response};
+use reqwest::{RequestBuilder, Response};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::transport::{RetryPolicy, accept, read_json};
+use crate::transport::{RetryPolicy, accept, method, read_json};
 use crate::{Client, Error};
 
 /// The type of the answer to a change.
@@ -132,16 +132,5 @@ impl Client {
         let response = accept(action, response.await?).await?;
         let pieces = response.bytes_stream();
         Ok(pieces.map(move |piece| piece.map_err(|source| Error::Answer { action, source })))
-    }
-}
-
-/// The method of an endpoint, for reqwest.
-pub(crate) fn method<P, Q, B, A>(endpoint: &Endpoint<P, Q, B, A>) -> Method {
-    match endpoint.method {
-        common::api::Method::Head => Method::HEAD,
-        common::api::Method::Get => Method::GET,
-        common::api::Method::Post => Method::POST,
-        common::api::Method::Put => Method::PUT,
-        common::api::Method::Delete => Method::DELETE,
     }
 }

@@ -25,7 +25,6 @@ mod nodes;
 pub mod openid;
 mod packages;
 mod parts;
-mod people;
 pub mod registry;
 mod relay;
 mod removal;
@@ -33,6 +32,7 @@ pub mod rule_key;
 pub mod supervisor;
 pub mod tls;
 mod transport;
+mod users;
 mod waker;
 
 pub use crate::clocks::Comparison;
@@ -49,6 +49,7 @@ pub use crate::parts::parts_of;
 pub use crate::relay::Relay;
 pub use crate::removal::Removal;
 use crate::tls::Tls;
+
 pub use crate::transport::ROUTER_ANSWERED;
 use crate::transport::Transport;
 pub use crate::waker::Waker;

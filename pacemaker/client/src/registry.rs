@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use common::application::image::{ImageConfig, RegistryAccess};
 use common::assignment::PACKAGE_MAX_BYTES;
-use common::image::{ImageConfig, RegistryAccess};
 use common::size::ByteSize;
 use futures_util::StreamExt as _;
 use oci_client::client::{ClientConfig, ClientProtocol};

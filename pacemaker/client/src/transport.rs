@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use common::api::{Endpoint, IDEMPOTENCY_KEY, Problem, RELEASE, WATCH_SECONDS};
 use common::protocol::ProtocolVersion;
+use futures_util::StreamExt as _;
 use host::Backoff;
 use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
@@ -18,10 +19,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use crate::endpoints::method;
 use crate::error::Error;
 use crate::tls::Tls;
 use crate::transport::http::Http;
+
 pub(crate) use crate::transport::http::{node_pool, plain_pool, stranger_pool};
 use crate::transport::route::{Route, Stop};
 
@@ -396,6 +397,17 @@ pub(crate) fn configuration(
     Error::Configuration {
         endpoint: what.to_owned(),
         source: source.into(),
+    }
+}
+
+/// The method of an endpoint, for reqwest.
+pub(crate) fn method<P, Q, B, A>(endpoint: &Endpoint<P, Q, B, A>) -> Method {
+    match endpoint.method {
+        common::api::Method::Head => Method::HEAD,
+        common::api::Method::Get => Method::GET,
+        common::api::Method::Post => Method::POST,
+        common::api::Method::Put => Method::PUT,
+        common::api::Method::Delete => Method::DELETE,
     }
 }
 

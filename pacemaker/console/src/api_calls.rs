@@ -31,7 +31,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 use tower::ServiceExt as _;
 
-use crate::{Console, guard, session};
+use crate::{Console, session, visitor_connection};
 
 /// The largest answer that a page reads: a list of about ten thousand instances.
 const ANSWER_MAX_BYTES: usize = 64 * 1024 * 1024;
@@ -313,9 +313,9 @@ impl Visitor {
 
     /// The console's address in the browser, such as `https://paasmaker.example.com`.
     pub(crate) fn origin(&self) -> String {
-        let is_secure = guard::is_secure(&self.headers);
+        let is_secure = visitor_connection::is_secure(&self.headers);
         let scheme = if is_secure { "https" } else { "http" };
-        let host = session::host(&self.headers).unwrap_or("localhost");
+        let host = visitor_connection::host(&self.headers).unwrap_or("localhost");
         format!("{scheme}://{host}")
     }
 

@@ -20,8 +20,8 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::api_calls::{Piece, Visitor};
 use crate::instance_lines::{self, InstanceLines, Source};
-use crate::live;
 use crate::output::Lines;
+use crate::page::live;
 use crate::tails::{Log, Reader};
 
 /// How often to look for new instances, and check that the visitor may still see them.

@@ -14,12 +14,12 @@ use http::header::{
 };
 use http::{Method, StatusCode};
 
-use crate::Console;
 use crate::api_calls::Refusal;
-use crate::session;
+use crate::visitor_connection::{FORWARDED_PROTO, is_local};
+use crate::{Console, visitor_connection};
 
 const FETCH_SITE: &str = "sec-fetch-site";
-const FORWARDED_PROTO: &str = "x-forwarded-proto";
+
 /// Loads resources from the console only, and forbids inline scripts and frames.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
@@ -91,38 +91,12 @@ fn is_from_here(headers: &HeaderMap) -> bool {
     // Browsers do not send that header to addresses without HTTPS.
     let origin = headers.get(ORIGIN).and_then(|origin| origin.to_str().ok());
     let origin = origin.and_then(|origin| Some(origin.split_once("://")?.1));
-    origin.is_some() && origin == session::host(headers)
-}
-
-/// True if the browser uses HTTPS.
-pub(crate) fn is_secure(headers: &HeaderMap) -> bool {
-    headers
-        .get(FORWARDED_PROTO)
-        .is_some_and(|scheme| scheme == "https")
-}
-
-/// True if it is safe to enter a password.
-pub(crate) fn is_safe(headers: &HeaderMap) -> bool {
-    is_secure(headers) || is_local(headers)
+    origin.is_some() && origin == visitor_connection::host(headers)
 }
 
 /// True if the request passed through a router.
 pub(crate) fn is_forwarded(headers: &HeaderMap) -> bool {
     headers.contains_key("x-forwarded-for")
-}
-
-/// True if the browser runs on this machine.
-pub(crate) fn is_local(headers: &HeaderMap) -> bool {
-    let host = session::host(headers).unwrap_or_default();
-    let name = match host.rsplit_once(':') {
-        Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
-        _ => host,
-    };
-    let name = name.trim_matches(['[', ']']).to_ascii_lowercase();
-    let address: Option<std::net::IpAddr> = name.parse().ok();
-    name == "localhost"
-        || name.ends_with(".localhost")
-        || address.is_some_and(|address| address.is_loopback())
 }
 
 #[cfg(test)]

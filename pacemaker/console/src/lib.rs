@@ -15,7 +15,6 @@ mod graph;
 mod guard;
 mod instance_lines;
 mod labels;
-mod live;
 mod output;
 mod page;
 mod pages;
@@ -25,6 +24,7 @@ mod schedule;
 mod session;
 mod tails;
 mod tickets;
+mod visitor_connection;
 
 use std::fmt;
 use std::sync::Arc;

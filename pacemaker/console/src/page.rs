@@ -1,5 +1,7 @@
 //! The frame of all pages, how they stay up to date, and how forms are processed.
 
+pub(crate) mod live;
+
 use std::sync::Arc;
 
 use axum::extract::{FromRequest as _, FromRequestParts, Path, Query, RawForm, Request};
@@ -18,7 +20,7 @@ use serde::de::DeserializeOwned;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::labels::{capitalized, changed_variables};
 use crate::rights::Rights;
-use crate::{Console, assets, live, session};
+use crate::{Console, assets, session, visitor_connection};
 
 /// A page: its parts from top to bottom.
 #[derive(Debug)]
@@ -404,7 +406,8 @@ fn back_of(headers: &HeaderMap) -> String {
         .get(REFERER)
         .and_then(|referer| referer.to_str().ok());
     let uri: Option<Uri> = referer.and_then(|referer| referer.parse().ok());
-    let own = uri.filter(|uri| uri.authority().map(|one| one.as_str()) == session::host(headers));
+    let own = uri
+        .filter(|uri| uri.authority().map(|one| one.as_str()) == visitor_connection::host(headers));
     own.map_or_else(|| "/".to_owned(), |uri| path_of(&uri))
 }
 

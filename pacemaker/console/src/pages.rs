@@ -10,11 +10,11 @@ mod entry;
 mod jobs;
 mod machines;
 pub(crate) mod manual;
-mod people;
 mod provider;
 mod second_factor;
 mod ssh_keys;
 mod storage;
+mod users;
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
         application::routes(),
         jobs::routes(),
         machines::routes(),
-        people::routes(),
+        users::routes(),
         provider::routes(),
         changes::routes(),
         storage::routes(),

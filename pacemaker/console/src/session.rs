@@ -5,9 +5,9 @@
 
 use axum::response::{IntoResponse as _, Redirect, Response};
 use common::secret::Secret;
-use http::header::{COOKIE, HOST, HeaderMap, HeaderValue, SET_COOKIE};
+use http::header::{COOKIE, HeaderMap, HeaderValue, SET_COOKIE};
 
-use crate::guard;
+use crate::visitor_connection;
 
 /// The cookie with the token of the session.
 const SESSION: &str = "pm_session";
@@ -44,7 +44,7 @@ pub(crate) fn login_state(headers: &HeaderMap) -> Option<String> {
 
 fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     // Without HTTPS, any application of the cluster could have set the cookie for the whole domain.
-    if !guard::is_safe(headers) {
+    if !visitor_connection::is_safe(headers) {
         return None;
     }
     let name = named(headers, name);
@@ -57,7 +57,7 @@ fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 
 /// The full name of a cookie, with a prefix over HTTPS that keeps other hostnames from setting it.
 fn named(headers: &HeaderMap, name: &str) -> String {
-    let prefix = if guard::is_secure(headers) {
+    let prefix = if visitor_connection::is_secure(headers) {
         "__Host-"
     } else {
         ""
@@ -92,7 +92,7 @@ pub(crate) fn lend(headers: &HeaderMap, kept: &str, url: &str) -> Response {
 
 fn with_cookie(headers: &HeaderMap, name: &str, value: &str, age: u64, next: &str) -> Response {
     let name = named(headers, name);
-    let secure = if guard::is_secure(headers) {
+    let secure = if visitor_connection::is_secure(headers) {
         "; Secure"
     } else {
         ""
@@ -104,10 +104,4 @@ fn with_cookie(headers: &HeaderMap, name: &str, value: &str, age: u64, next: &st
         response.headers_mut().insert(SET_COOKIE, cookie);
     }
     response
-}
-
-/// The hostname and port that the browser used, according to the router or the request itself.
-pub(crate) fn host(headers: &HeaderMap) -> Option<&str> {
-    let forwarded = headers.get("x-forwarded-host");
-    forwarded.or_else(|| headers.get(HOST))?.to_str().ok()
 }

@@ -29,7 +29,7 @@ use pacemaker_core::action::Action;
 use pacemaker_core::command::{
     Act, ApplyContext, Command, CommitPackage, Deploy, InitializeCluster, Outcome, RegisterNode,
 };
-use pacemaker_core::sightings::{Sighting, Sightings};
+use pacemaker_core::node_reports::{Sighting, Sightings};
 use pacemaker_core::{Planner, State};
 
 use pacemaker_core::records::cluster::ClusterSettings;

@@ -13,7 +13,7 @@ use crate::command::{Command, Once};
 use crate::limits::{ONCE_KEY_MAX_CHARACTERS, ONCE_KEYS_MAX};
 use crate::log_command::LogCommand as _;
 use crate::records::outcome::{ApplyContext, Outcome, Rejection, RejectionCode, reject};
-use crate::records::people::Author;
+use crate::records::users::Author;
 use crate::state::{OnceRecord, State};
 use crate::transition::Transition;
 

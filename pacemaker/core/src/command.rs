@@ -70,7 +70,7 @@ commands! {
     command::once { Once }
     crons::added { AddCron, RemoveCron }
     crons::decide { DecideCrons }
-    crons::people { StartCronRun, SuspendCron, ResumeCron }
+    crons::commands { StartCronRun, SuspendCron, ResumeCron }
     crons::reports { ReportCronRuns, AbandonCronRuns }
     instances::moving { MoveInstance }
     jobs::abort { AbortJob }
@@ -85,11 +85,11 @@ commands! {
     nodes::shutdown { DrainForShutdown }
     notifications::channels { AddChannel, RemoveChannel, SetMailServer, SetHeartbeat }
     notifications::incidents { NoteIncidents, NoteDelivery }
-    people::persons { InvitePerson, RemovePerson, SetRole, SetProvider }
-    people::second_factor { SetSecondFactor }
-    people::sessions { LogIn, LogOut }
-    people::ssh_keys { AddSshKey, RemoveSshKey }
-    people::tokens { CreateToken, RevokeToken, NoteTokenUse }
+    users::accounts { InvitePerson, RemovePerson, SetRole, SetProvider }
+    users::second_factor { SetSecondFactor }
+    users::sessions { LogIn, LogOut }
+    users::ssh_keys { AddSshKey, RemoveSshKey }
+    users::tokens { CreateToken, RevokeToken, NoteTokenUse }
     registries { SetRegistry }
     releases::change { ChangeSettings }
     services { RecordServices }

@@ -25,10 +25,10 @@
 
 pub(crate) mod added;
 mod calls;
+pub(crate) mod commands;
 pub(crate) mod decide;
 mod explain;
 mod invariants;
-pub(crate) mod people;
 mod planner;
 pub(crate) mod reports;
 mod runs;

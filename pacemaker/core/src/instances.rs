@@ -5,7 +5,7 @@
 
 mod assignment;
 mod candidates;
-mod desire;
+mod desired_state;
 mod explain;
 mod goals;
 pub(crate) mod moving;
@@ -21,7 +21,6 @@ mod spread;
 mod task;
 
 pub(crate) use self::candidates::Candidates;
-pub(crate) use self::desire::{DesiredInstance, has_no_process, is_worn};
 pub(crate) use self::explain::quoted;
 pub use self::moving::MoveProgress;
 pub(crate) use self::observe::{bounded, plan_observations};
@@ -29,3 +28,4 @@ pub use self::one_off::ClientPurpose;
 pub(crate) use self::placement::{placement_deadlines, plan_placement};
 pub(crate) use self::progress::{Level, is_silent, is_type_settled, stands};
 pub use self::spread::TypeKey;
+pub(crate) use desired_state::{DesiredInstance, has_no_process, is_worn};

@@ -5,7 +5,7 @@ use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
 use common::protocol::ProtocolVersion;
 
 use crate::records::outcome::{Outcome, Rejection};
-use crate::records::people::Scope;
+use crate::records::users::Scope;
 use crate::state::State;
 use crate::transition::Transition;
 

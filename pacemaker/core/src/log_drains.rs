@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::LOG_DRAINS_PER_APPLICATION_MAX;
 use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::node_reports::Sightings;
 use crate::records::log_drains::LogDrain;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::settings::Sealed;
-use crate::sightings::Sightings;
 use crate::state::State;
 use crate::text::check_text;
 use crate::transition::Transition;

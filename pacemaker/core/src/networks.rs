@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
+use common::application::image::Ability;
 use common::application::{InstanceTypeSpec, ServiceSpec};
 use common::assignment::ServiceCredentials;
 use common::credentials::{FORWARDED, address};
 use common::id::{ApplicationId, NodeId, ServiceName};
-use common::image::Ability;
 use common::manifest::service::KINDS;
 use common::peers::{AssignedNetwork, Peer};
 use common::replication::fails_over;
@@ -15,21 +15,13 @@ use common::secret::Hidden;
 use serde_json::{Value, json};
 
 use crate::nodes::has_ability;
-use crate::records::applications::{Application, Version};
+use crate::records::applications::TypeRef;
 use crate::services::{ServerState, Source};
 use crate::state::State;
 use crate::transition::Transition;
 
 /// The port under which a type is reached if it does not name one.
 const HTTP_PORT: u16 = 80;
-
-/// An instance type with its release and application.
-#[derive(Clone, Copy)]
-pub(crate) struct TypeRef<'a> {
-    pub(crate) application: &'a Application,
-    pub(crate) version: &'a Version,
-    pub(crate) spec: &'a InstanceTypeSpec,
-}
 
 impl State {
     /// The network of a process of a type on a node; none if it uses the machine's. Marks the credentials whose

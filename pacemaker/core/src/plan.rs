@@ -23,10 +23,10 @@ use crate::action::Action;
 use crate::applications::{plan_retreat, plan_warm};
 use crate::instances::{Candidates, placement_deadlines, plan_observations, plan_placement};
 use crate::jobs::{plan_build, plan_runs, plan_step, switch_deadline};
+use crate::node_reports::Sightings;
 use crate::nodes::{Silences, silence_deadlines};
 use crate::plan_builder::{PlanBuilder, Reachability};
 use crate::records::applications::Application;
-use crate::sightings::Sightings;
 use crate::state::State;
 
 /// The actions that the leader proposes in this tick. They take effect only through the log, which checks them again.

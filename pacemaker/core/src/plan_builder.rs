@@ -1,6 +1,6 @@
 //! The plan under construction, which each subject extends.
 
-mod reach;
+mod reachability;
 
 use std::collections::BTreeSet;
 
@@ -9,10 +9,10 @@ use common::time::Timestamp;
 
 use crate::action::Action;
 use crate::limits::ACTIONS_PER_TICK_MAX;
-use crate::sightings::Sightings;
+use crate::node_reports::Sightings;
 use crate::state::State;
 
-pub(crate) use self::reach::Reachability;
+pub(crate) use reachability::Reachability;
 
 /// The plan under construction.
 pub(crate) struct PlanBuilder<'a> {

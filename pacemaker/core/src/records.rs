@@ -3,7 +3,6 @@
 //! Methods here only look at their own record. Rules, which need the whole state, are in the folder of each subject.
 
 pub mod applications;
-pub mod archives;
 pub mod backups;
 pub mod certificates;
 pub mod cluster;
@@ -14,7 +13,6 @@ pub mod log_drains;
 pub mod nodes;
 pub mod notifications;
 pub mod outcome;
-pub mod people;
 pub mod replication;
 pub mod repositories;
 pub mod rules;
@@ -22,3 +20,4 @@ pub mod services;
 pub mod settings;
 pub mod upgrades;
 pub mod usage;
+pub mod users;

@@ -32,10 +32,10 @@ use crate::records::log_drains::LogDrains;
 use crate::records::nodes::{JoinGrant, NodeBrief, NodeRecord};
 use crate::records::notifications::Notifications;
 use crate::records::outcome::Outcome;
-use crate::records::people::{AccessToken, Change, People};
 use crate::records::services::Offers;
 use crate::records::settings::Registry;
 use crate::records::usage::UsageLedger;
+use crate::records::users::{AccessToken, Change, People};
 
 /// The snapshot has a protocol version that this program does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use common::api::account::{AccountSession, AccountView, END_OTHER_SESSIONS, END_SESSION, VIEW};
 use common::id::TokenId;
-use common::person::PersonName;
+use common::user::PersonName;
 use futures_util::future::try_join_all;
 use http::StatusCode;
 use pacemaker_client::tls::wall_clock;

@@ -16,6 +16,8 @@ use pacemaker_core::command::{
     Command, DeleteApplication, DeleteWithoutBackup, DeregisterVersion, PromoteVersion, Restart,
     Rollback, Scale, StartVersion, StopVersion,
 };
+use pacemaker_core::records::applications::VersionTarget;
+use pacemaker_core::records::users::Scope;
 
 use crate::http::Api;
 use crate::http::authentication::Caller;
@@ -23,8 +25,6 @@ use crate::http::deployments::{self, job_started};
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Key;
-use pacemaker_core::records::applications::VersionTarget;
-use pacemaker_core::records::people::Scope;
 
 /// Replaces the name of an application that the caller may not see.
 const HIDDEN: &str = "another-application";

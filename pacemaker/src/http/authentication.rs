@@ -27,13 +27,13 @@ use http::header::AUTHORIZATION;
 use http::{HeaderValue, StatusCode};
 use pacemaker_client::tls::{PeerIdentity, wall_clock};
 use pacemaker_core::command::{Command, NoteTokenUse};
+use pacemaker_core::records::cluster::TokenRole;
+use pacemaker_core::records::users::Scope;
 
 use crate::config::{TOKEN_MAX_CHARACTERS, token_hash};
 use crate::http::Api;
 use crate::http::error::{ApiResult, Failure};
-use crate::metrics::RequestLabel;
-use pacemaker_core::records::cluster::TokenRole;
-use pacemaker_core::records::people::Scope;
+use crate::monitoring::metrics::RequestLabel;
 
 pub(crate) use self::attempts::Attempts;
 pub(crate) use self::caller::{Caller, removed};

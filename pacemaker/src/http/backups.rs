@@ -19,12 +19,12 @@ use pacemaker_core::State;
 use pacemaker_core::command::{BackUpSet, Command, OrderBackup, RestoreSet};
 use pacemaker_core::services::BackupTask;
 
+use crate::auth::random::random_key;
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Path;
-use crate::random::random_key;
 
 type Service = (ApplicationId, ServiceName);
 

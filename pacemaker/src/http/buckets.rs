@@ -15,13 +15,13 @@ use pacemaker_core::State;
 use pacemaker_core::command::{AdoptBackup, Command, KeepBackups};
 use pacemaker_core::records::backups::{BackupLocation, Bucket, UnknownObject};
 
-use crate::backups::bucket::{SECRET, SHORT, Store};
+use crate::auth::sealing::Sealer;
 use crate::http::Api;
 use crate::http::backups::last_order;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::s3_endpoint::parse_endpoint;
-use crate::sealing::Sealer;
+use crate::storage::backups::bucket::{SECRET, SHORT, Store};
+use crate::storage::s3_endpoint::parse_endpoint;
 
 /// The most unknown backups in a list, which people read. The API's description has the same number.
 const UNKNOWN_SHOWN: usize = 1_000;

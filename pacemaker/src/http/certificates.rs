@@ -11,12 +11,11 @@ use common::time::Timestamp;
 use http::StatusCode;
 use pacemaker_client::tls::{PeerIdentity, Subject, wall_clock};
 
-use crate::authority::{Authority, AuthorityError};
-use crate::http::Api;
+use crate::auth::authority::{Authority, AuthorityError};
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::nodes::missing;
-use crate::http::visitor;
+use crate::http::{Api, visitor};
 
 /// The most nodes whose expiry dates are remembered: as many as a cluster may have.
 const SEEN_MAX: usize = 10_000;

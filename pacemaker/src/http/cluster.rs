@@ -12,12 +12,12 @@ use common::id::{HostPattern, NodeId};
 use http::StatusCode;
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::command::{Command, ForgetHostname, NoteMemberRemoved, SetHostname};
-use pacemaker_core::sightings::Sightings;
+use pacemaker_core::node_reports::Sightings;
 
+use crate::consensus::membership::RemoveError;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::{Api, openapi, peer};
-use crate::membership::RemoveError;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![

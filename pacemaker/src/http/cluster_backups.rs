@@ -18,13 +18,13 @@ use pacemaker_core::command::{
 };
 use pacemaker_core::records::cluster::LockedKey;
 
-use crate::authority::Authority;
-use crate::cluster_backup::{AuthorityKey, BackupWriter, lock};
+use crate::auth::authority::Authority;
+use crate::auth::random::random_key;
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::random::random_key;
+use crate::storage::cluster_backup::{AuthorityKey, BackupWriter, lock};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
@@ -78,7 +78,7 @@ async fn locked(authority: Arc<Authority>, passphrase: Secret) -> ApiResult<Lock
         let why = format!("A passphrase needs at least {PASSWORD_MIN_CHARACTERS} characters.");
         return Err(Failure::bad_request("passphrase_invalid", why));
     }
-    let locking = crate::thread::spawn_blocking(move || lock(&authority, &passphrase));
+    let locking = crate::consensus::thread::spawn_blocking(move || lock(&authority, &passphrase));
     let locked = locking.await.map_err(io::Error::other).flatten();
     locked.map_err(|error| Failure::internal("locking the authority's key", &error))
 }

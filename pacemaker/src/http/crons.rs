@@ -18,13 +18,13 @@ use pacemaker_core::command::{
     AddCron, Command, Outcome, RemoveCron, ResumeCron, StartCronRun, SuspendCron,
 };
 
+use super::users::invalid;
+use crate::consensus::peer_requests::{ANSWER_TIMEOUT, cron_log_path};
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Path, Query, list_length};
-use crate::http::people::invalid;
 use crate::http::workspaces::odd_outcome;
-use crate::peers::{ANSWER_TIMEOUT, cron_log_path};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
@@ -138,7 +138,7 @@ async fn log(
     }
 }
 
-/// GET [`REPLICA_CRON_LOG`](crate::peers::REPLICA_CRON_LOG).
+/// GET [`REPLICA_CRON_LOG`](crate::consensus::peer_requests::REPLICA_CRON_LOG).
 pub(crate) async fn read_replica_log(
     State(api): State<Arc<Api>>,
     Path(run): Path<RunId>,
@@ -155,7 +155,7 @@ pub(crate) async fn read_replica_log(
 
 async fn read(api: &Api, run: RunId, after: u64) -> ApiResult<Option<Vec<u8>>> {
     let logs = api.cron_logs.clone();
-    crate::thread::spawn_blocking(move || logs.read(run, after))
+    crate::consensus::thread::spawn_blocking(move || logs.read(run, after))
         .await
         .map_err(|error| Failure::internal("reading a cron run's log", &error))?
         .map_err(|error| Failure::internal("reading a cron run's log", &error))

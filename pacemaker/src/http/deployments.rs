@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use common::api::applications::{RebuildRequest, SuggestedService};
 use common::api::{CopyRequest, DeployRequest, JobStarted, NoQuery};
+use common::application::keep::KeptPath;
 use common::application::{Limits, ServiceSpec, VersionSpec};
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
-use common::keep::KeptPath;
 use common::manifest::{Checked, MANIFEST_MAX_BYTES, Notice};
 use common::protocol::ProtocolVersion;
 use common::rights::UserRole;
@@ -16,16 +16,15 @@ use common::workspace::{HOSTNAMES_KEY, PREVIEW_OF};
 use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, Deploy, Deployed, Outcome};
-use pacemaker_core::records::people::Scope;
+use pacemaker_core::records::users::Scope;
 
 use super::suggested_services::NewRelease;
-use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::Call;
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Key;
 use crate::http::workspaces::odd_outcome;
-use crate::http::{images, keep, packages, suggested_services};
+use crate::http::{Api, images, keep, packages, suggested_services};
 
 /// What to deploy, and where.
 struct Deployment {
@@ -122,7 +121,7 @@ pub(crate) async fn rebuild(
         pull,
     } = call.body;
     let order = Deployment {
-        workspace: workspace.ok_or_else(|| crate::http::people::no_place(None, Some(call.path)))?,
+        workspace: workspace.ok_or_else(|| super::users::no_place(None, Some(call.path)))?,
         what: Deployed {
             package: None,
             ..what
@@ -186,7 +185,7 @@ async fn read_manifest(text: &str) -> ApiResult<Checked> {
     }
     let text = text.to_owned();
     // A hostile manifest can take long to refuse, and must not delay other requests.
-    crate::thread::spawn_blocking(move || common::manifest::parse(&text))
+    crate::consensus::thread::spawn_blocking(move || common::manifest::parse(&text))
         .await
         .map_err(|error| Failure::internal("reading the manifest", &error))?
         .map_err(Failure::manifest)
@@ -417,7 +416,7 @@ pub(crate) fn may_deploy(
 }
 
 /// The key that signs requests of the application's crons, if this is its first deployment; see
-/// [`Sealer::cron_key`](crate::sealing::Sealer::cron_key).
+/// [`Sealer::cron_key`](crate::auth::sealing::Sealer::cron_key).
 fn cron_key(is_seed: bool) -> ApiResult<Secret> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(|error| Failure::internal("making a key", &error))?;

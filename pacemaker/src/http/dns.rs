@@ -9,7 +9,7 @@ use http::StatusCode;
 use pacemaker_core::command::{Command, SetDnsZone};
 use pacemaker_core::records::certificates::DnsZone;
 
-use crate::certificates::dns::{SECRET, Zone};
+use crate::duties::certificates::dns::{SECRET, Zone};
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};

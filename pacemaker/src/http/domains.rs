@@ -8,12 +8,12 @@ use common::api::domains::{
 };
 use common::id::{ApplicationId, HostPattern};
 use pacemaker_core::command::{AddDomain, Command, RemoveDomain};
+use pacemaker_core::records::certificates::Authority;
 
-use crate::certificates::lookup::{Resolution, look};
+use crate::duties::certificates::lookup::{Resolution, look};
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
-use pacemaker_core::records::certificates::Authority;
 
 /// The port that browsers and authorities use.
 const HTTP_PORT: u16 = 80;

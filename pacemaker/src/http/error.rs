@@ -10,10 +10,10 @@ use http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use pacemaker_core::State;
 use pacemaker_core::command::{Rejection, RejectionCode};
+use pacemaker_core::records::users::Scope;
 
 use crate::http::authentication::Caller;
 use crate::raft::ProposeError;
-use pacemaker_core::records::people::Scope;
 
 /// An error answer.
 #[derive(Debug)]

@@ -13,12 +13,12 @@ use common::id::TokenId;
 use http::StatusCode;
 use http::request::Parts;
 use pacemaker_core::command::Command;
+use pacemaker_core::records::users::Author;
 use serde::de::DeserializeOwned;
 
+use crate::auth::random::random_key;
 use crate::http::authentication::Caller;
 use crate::http::error::Failure;
-use crate::random::random_key;
-use pacemaker_core::records::people::Author;
 
 /// The longest `Idempotency-Key`, in characters; the state keeps keys for a while.
 pub(crate) const KEY_MAX_CHARACTERS: usize = 128;

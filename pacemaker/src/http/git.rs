@@ -26,7 +26,7 @@ use crate::http::deployments::may_deploy;
 use crate::http::endpoint::{Route, raw};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Path, Query};
-use crate::task::{DelegatedTask, RunningTask, TaskEvent};
+use crate::nodes::task::{DelegatedTask, RunningTask, TaskEvent};
 
 /// Git expects the name of the service before the list of references.
 const GREETING: &[u8] = b"001f# service=git-receive-pack\n0000";

@@ -14,13 +14,13 @@ use common::id::ApplicationId;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, StatusCode};
 use pacemaker_core::command::{Command, WantFetch};
+use pacemaker_core::records::repositories::{BRANCH, Repository};
 use serde_json::Value;
 
+use crate::duties::repositories::Secrets;
 use crate::http::Api;
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Path, Raw};
-use crate::repositories::Secrets;
-use pacemaker_core::records::repositories::{BRANCH, Repository};
 
 /// The largest webhook that is accepted; GitHub sends no larger ones.
 pub(super) const HOOK_MAX_BYTES: usize = 25 * 1024 * 1024;

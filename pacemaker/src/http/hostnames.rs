@@ -17,8 +17,9 @@ use common::time::Timestamp;
 use http::StatusCode;
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::command::{Command, KeepCertificate, RemoveCertificate, SetAuthority};
+use pacemaker_core::records::certificates::{Acme, Authority, ExternalAccount, OwnAuthority};
 
-use crate::certificates::{
+use crate::duties::certificates::{
     for_routers, known, own, pem, read_customer_key, seal_customer_key, seal_key,
 };
 use crate::http::Api;
@@ -27,7 +28,6 @@ use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Query;
 use crate::http::watch::watch;
-use pacemaker_core::records::certificates::{Acme, Authority, ExternalAccount, OwnAuthority};
 
 /// The port on which authorities check hostnames.
 const HTTP_PORT: u16 = 80;

@@ -1,14 +1,14 @@
 //! The images of a deployment: pins them, and says what follows from them.
 
+use common::application::image::{Ability, NOTICE_KEY, VOLUMES};
 use common::application::{InstanceTypeSpec, VersionSpec};
 use common::id::WorkspaceStub;
-use common::image::{Ability, NOTICE_KEY, VOLUMES};
 use common::manifest::Notice;
 use http::StatusCode;
 
+use crate::duties::images::{ResolveError, references, resolve};
 use crate::http::Api;
 use crate::http::error::{ApiResult, Failure};
-use crate::images::{ResolveError, references, resolve};
 
 /// Pins the images of a new version: like those of the `pinned` types if there are any, or else to their current
 /// digests.
@@ -63,7 +63,7 @@ pub(super) async fn complete(
     if spec.images().any(|image| !image.volumes.is_empty()) {
         messages.push(format!(
             "volumes are in the service `{VOLUMES}`: {}",
-            common::keep::COST
+            common::application::keep::COST
         ));
     }
     let wants_network = spec

@@ -17,17 +17,17 @@ use common::rights::UserRole;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use pacemaker_core::command::{AbortJob, Command};
+use pacemaker_core::records::users::Scope;
 use tokio::time::Instant;
 
-use crate::blobs::{AppendError, Chunk, ForwardOutcome, ShareError};
+use crate::consensus::peer_requests::{FORWARDED, LOG_LENGTH};
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Path, Query, Raw, list_length};
 use crate::http::replicas::{CopyQuery, PutQuery};
 use crate::http::watch::watch;
-use crate::peers::{FORWARDED, LOG_LENGTH};
-use pacemaker_core::records::people::Scope;
+use crate::storage::blobs::{AppendError, Chunk, ForwardOutcome, ShareError};
 
 /// How long an append waits for a leader: less than its sender waits for the answer.
 const LEADER_PATIENCE: Duration = Duration::from_secs(8);
@@ -179,7 +179,7 @@ async fn append_log(
     }
 }
 
-/// GET [`REPLICA_JOB_LOG`](crate::peers::REPLICA_JOB_LOG).
+/// GET [`REPLICA_JOB_LOG`](crate::consensus::peer_requests::REPLICA_JOB_LOG).
 pub(crate) async fn read_replica_log(
     State(api): State<Arc<Api>>,
     Path(job): Path<JobId>,
@@ -208,7 +208,7 @@ pub(crate) async fn read_replica_log(
     Ok(response)
 }
 
-/// POST [`REPLICA_JOB_LOG`](crate::peers::REPLICA_JOB_LOG).
+/// POST [`REPLICA_JOB_LOG`](crate::consensus::peer_requests::REPLICA_JOB_LOG).
 pub(crate) async fn put_replica_log(
     State(api): State<Arc<Api>>,
     Path(job): Path<JobId>,

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use common::api::NoQuery;
 use common::api::keep::{CHANGE, KeepChanged, KeepRequest};
+use common::application::keep::{self, KeptPath, SQLITE_EXTENSIONS};
 use common::application::{HOME, ServiceSpec, VersionSpec};
 use common::assignment::DISK_KEPT_BYTES;
 use common::id::{ApplicationId, NodeId, WorkspaceStub};
-use common::keep::{self, KeptPath, SQLITE_EXTENSIONS};
 use common::manifest::Notice;
 use common::manifest::service::{self, MYSQL, POSTGRES};
 use common::protocol::ProtocolVersion;

@@ -8,8 +8,8 @@ use common::id::{ApplicationId, LogDrainId};
 use common::log_drain::{DrainScheme, STRUCTURED_DATA};
 use common::rights::UserRole;
 use pacemaker_core::command::{AddLogDrain, Command, RemoveLogDrain};
-use pacemaker_core::records::people::Scope;
-use pacemaker_core::sightings::Sightings;
+use pacemaker_core::node_reports::Sightings;
+use pacemaker_core::records::users::Scope;
 use reqwest::Url;
 
 use crate::http::Api;

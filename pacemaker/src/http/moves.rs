@@ -7,7 +7,7 @@ use common::api::NoQuery;
 use common::api::moves::{InstanceMove, InstanceMoveRequest, LOSS, NodeLoss, PLAN, START};
 use common::id::NodeId;
 use pacemaker_core::command::{Command, MoveInstance};
-use pacemaker_core::sightings::Sightings;
+use pacemaker_core::node_reports::Sightings;
 
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed};

@@ -1,8 +1,7 @@
 //! Channels for notifications, and the mail server.
 
-use std::time::Duration;
-
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::api::NoQuery;
 use common::api::notifications::{
@@ -19,13 +18,13 @@ use pacemaker_core::command::{
 use pacemaker_core::records::notifications::{
     Channel, Delivery, Heartbeat, MailServer, Subscription,
 };
-use pacemaker_core::records::people::Scope;
+use pacemaker_core::records::users::Scope;
 
+use crate::duties::notifications::{ADDRESS, MAIL_PASSWORD, check_mail_server, receiver_of};
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::notifications::{ADDRESS, MAIL_PASSWORD, check_mail_server, receiver_of};
 
 /// The timeout for a test message: less than that of a request to the API.
 const TEST_PATIENCE: Duration = Duration::from_secs(8);

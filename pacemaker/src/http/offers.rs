@@ -3,22 +3,20 @@
 use std::sync::Arc;
 
 use common::api::NoQuery;
-use common::api::offers::Offer as Offered;
-use common::api::offers::{CHECK, LIST, OfferChecked, OfferView, PUT, REMOVE};
+use common::api::offers::{CHECK, LIST, Offer as Offered, OfferChecked, OfferView, PUT, REMOVE};
 use common::id::PluginName;
 use common::manifest::service::{self, FILESYSTEM, PROGRAM};
 use common::shared_directory::SharedStorage;
 use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{ChangeOffer, Command};
+use pacemaker_core::records::services::Offer;
 
-use crate::http::Api;
+use crate::auth::sealing::OFFER;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::http::workspaces;
-use crate::sealing::OFFER;
+use crate::http::{Api, workspaces};
 use crate::services;
-use pacemaker_core::records::services::Offer;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![

@@ -25,8 +25,9 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 use pacemaker_core::applications::no_package;
 use pacemaker_core::command::{Command, CommitPackage};
 use pacemaker_core::limits::PACKAGE_GRACE;
+use pacemaker_core::records::users::Author;
 
-use crate::blobs::{Incoming, UploadProgress};
+use crate::auth::random::random_key;
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::{Route, raw, typed};
@@ -34,8 +35,7 @@ use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Path;
 use crate::http::packages::failures::{absent, not_fetched, not_pushed, refusal};
 use crate::raft::ProposeError;
-use crate::random::random_key;
-use pacemaker_core::records::people::Author;
+use crate::storage::blobs::{Incoming, UploadProgress};
 
 /// How long the rest of an unwanted body is read, so that its sender gets the answer.
 const DRAIN_PATIENCE: Duration = Duration::from_secs(20);
@@ -149,7 +149,7 @@ async fn upload(
     Ok(status.into_response())
 }
 
-/// HEAD [`REPLICA_PACKAGE`](crate::peers::REPLICA_PACKAGE).
+/// HEAD [`REPLICA_PACKAGE`](crate::consensus::peer_requests::REPLICA_PACKAGE).
 pub(crate) async fn replica_look_up(
     State(api): State<Arc<Api>>,
     Path(digest): Path<Digest>,
@@ -165,7 +165,7 @@ pub(crate) async fn replica_look_up(
     Ok(present(size))
 }
 
-/// GET [`REPLICA_PACKAGE`](crate::peers::REPLICA_PACKAGE).
+/// GET [`REPLICA_PACKAGE`](crate::consensus::peer_requests::REPLICA_PACKAGE).
 pub(crate) async fn replica_download(
     State(api): State<Arc<Api>>,
     Path(digest): Path<Digest>,
@@ -182,7 +182,7 @@ pub(crate) async fn replica_download(
     }
 }
 
-/// PUT [`REPLICA_PACKAGE`](crate::peers::REPLICA_PACKAGE).
+/// PUT [`REPLICA_PACKAGE`](crate::consensus::peer_requests::REPLICA_PACKAGE).
 pub(crate) async fn replica_upload(
     State(api): State<Arc<Api>>,
     Path(digest): Path<Digest>,
@@ -201,7 +201,7 @@ pub(crate) async fn replica_upload(
     })
 }
 
-/// GET [`REPLICA_PACKAGES`](crate::peers::REPLICA_PACKAGES): the packages that this pacemaker lacks, or some of them
+/// GET [`REPLICA_PACKAGES`](crate::consensus::peer_requests::REPLICA_PACKAGES): the packages that this pacemaker lacks, or some of them
 /// if there are many.
 pub(crate) async fn replica_lacking(State(api): State<Arc<Api>>) -> axum::Json<Vec<Digest>> {
     let lacking = api.packages.fetches.lacking(&api.replica);

@@ -1,5 +1,5 @@
 //! The endpoint at which other pacemakers connect: it admits them, and they continue in the protocol of
-//! [`crate::peer`].
+//! [`crate::consensus::peer`].
 
 use std::io;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use http::header::{AUTHORIZATION, CONNECTION, UPGRADE};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use pacemaker_client::tls::{PeerIdentity, wall_clock};
 
+use crate::consensus::peer::{self, Hello, MEMBER_REMOVED, PROTOCOL, RELEASE_TOO_OLD, headers};
+use crate::consensus::peer_server::{self, Service};
 use crate::http::Api;
 use crate::http::error::Failure;
-use crate::peer::{self, Hello, MEMBER_REMOVED, PROTOCOL, RELEASE_TOO_OLD, headers};
-use crate::peer_server::{self, Service};
 
 /// GET [`cluster::PEER.path`](common::api::cluster::PEER.path).
 pub(crate) async fn connect(State(api): State<Arc<Api>>, mut request: Request) -> Response {

@@ -6,11 +6,11 @@ use common::node::{NodeDescription, Role};
 use common::protocol::ProtocolVersion;
 use http::{HeaderMap, StatusCode};
 use pacemaker_core::State;
-use pacemaker_core::sightings::Sightings;
+use pacemaker_core::node_reports::Sightings;
 
+use crate::consensus::peer::RELEASE_TOO_OLD;
 use crate::http::Api;
 use crate::http::error::{ApiResult, Failure};
-use crate::peer::RELEASE_TOO_OLD;
 
 /// Refuses a machine that is to be a pacemaker but could not read the log. Hearts and routers of any version are
 /// welcome.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use axum::extract::State;
 use common::api::NoQuery;
 use common::api::registries::{ADD, HOOK, LIST, NewRegistry, REMOVE, RegistryView};
+use common::application::image::{RegistryAccess, registry_name};
 use common::id::WorkspaceStub;
-use common::image::{RegistryAccess, registry_name};
 use pacemaker_core::command::{Command, SetRegistry};
 use pacemaker_core::records::settings::Registry;
 

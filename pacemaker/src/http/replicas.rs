@@ -12,11 +12,11 @@ use common::node::Role;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::http::endpoint::{Route, raw};
-use crate::http::{crons, jobs, log_search, packages};
-use crate::peers::{
+use crate::consensus::peer_requests::{
     REPLICA_CRON_LOG, REPLICA_JOB_LOG, REPLICA_LOG_SEARCH, REPLICA_PACKAGE, REPLICA_PACKAGES,
 };
+use crate::http::endpoint::{Route, raw};
+use crate::http::{crons, jobs, log_search, packages};
 
 const PACEMAKERS: Access = Access::Roles(&[Role::Pacemaker]);
 

@@ -12,15 +12,15 @@ use common::protocol::ProtocolVersion;
 use common::repository::Keys;
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command, WantFetch};
+use pacemaker_core::records::repositories::{BRANCH, Repository};
+use pacemaker_core::records::users::Scope;
 
+use crate::duties::repositories::Secrets;
 use crate::http::Api;
 use crate::http::deployments::may_deploy;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::hooks::{self, HOOK_MAX_BYTES};
-use crate::repositories::Secrets;
-use pacemaker_core::records::people::Scope;
-use pacemaker_core::records::repositories::{BRANCH, Repository};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![

@@ -20,14 +20,14 @@ use pacemaker_core::instances::ClientPurpose;
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::settings::Sealed;
 
+use crate::auth::random::random_key;
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::deployments::job_started;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Path;
-use crate::one_off::{NotRun, SEALED_COMMAND, beginning};
-use crate::random::random_key;
+use crate::nodes::one_off::{NotRun, SEALED_COMMAND, beginning};
 
 /// The most bytes in all arguments of a command; the kernel accepts more.
 const COMMAND_MAX_BYTES: usize = 512 * 1024;

@@ -7,19 +7,19 @@ use common::api::account::{
     Authenticator, CODE_REFUSED, CODE_REQUIRED, PASSWORD_REFUSED, SET_SECOND_FACTOR,
     SecondFactorRequest,
 };
-use common::person::PersonName;
 use common::secret::Secret;
+use common::user::PersonName;
 use http::StatusCode;
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::command::{Command, SetSecondFactor};
-use pacemaker_core::records::people::SecondFactor;
+use pacemaker_core::records::users::SecondFactor;
 
+use crate::auth::totp::TotpKey;
 use crate::http::Api;
 use crate::http::account::session_of;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::sessions::check_password;
-use crate::totp::TotpKey;
 
 /// The name under which keys are sealed.
 const KEY: &str = "PM_SECOND_FACTOR";

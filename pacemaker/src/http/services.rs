@@ -25,9 +25,10 @@ use pacemaker_core::command::{
     AddService, AttachService, Command, CopyBackup, DeleteBackup, DeleteService, MoveFiles,
     NoteTransfer, OrderBackup, Outcome, PlanBackups, RenewServices, StartEmpty,
 };
+use pacemaker_core::records::services::ServiceReference;
+use pacemaker_core::records::users::Scope;
 use pacemaker_core::services::BackupTask;
 
-use crate::backups;
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::backups::{last_order, make_final, not_copied, propose_as};
@@ -36,8 +37,7 @@ use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Key, Path};
 use crate::services::{self, ImportTarget, Transfer};
-use pacemaker_core::records::people::Scope;
-use pacemaker_core::records::services::ServiceReference;
+use crate::storage::backups;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![

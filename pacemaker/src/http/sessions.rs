@@ -13,24 +13,24 @@ use common::api::sessions::{
     PASSWORD_MAX_CHARACTERS, PASSWORD_MIN_CHARACTERS, SessionView, WHO, WhoView,
 };
 use common::digest::Digest;
-use common::person::PersonName;
 use common::secret::Secret;
 use common::time::Span;
+use common::user::PersonName;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, StatusCode};
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::command::{Command, LogIn, LogOut};
-use pacemaker_core::people::Proof;
+use pacemaker_core::records::users::{Author, SecondFactor};
+use pacemaker_core::users::Proof;
 
+use super::users::roles;
+use crate::auth::openid::{self, LoginRefusal};
+use crate::auth::random::random_key;
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::http::people::roles;
 use crate::http::second_factor::check_code;
-use crate::openid::{self, LoginRefusal};
-use crate::random::random_key;
-use pacemaker_core::records::people::{Author, SecondFactor};
 
 /// How long a login with a password is valid.
 const WITH_PASSWORD: Span = Span::seconds(30 * 24 * 3600);

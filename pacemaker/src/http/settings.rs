@@ -13,15 +13,15 @@ use common::settings::{VALUE_MAX_BYTES, VariableName};
 use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command, Outcome};
+use pacemaker_core::records::applications::Application;
+use pacemaker_core::records::settings::Value;
+use pacemaker_core::records::users::Scope;
 
+use super::users::no_place;
 use crate::http::Api;
 use crate::http::deployments::{job_started, may_deploy};
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::http::people::no_place;
-use pacemaker_core::records::applications::Application;
-use pacemaker_core::records::people::Scope;
-use pacemaker_core::records::settings::Value;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![

@@ -6,12 +6,12 @@ use common::api::NoQuery;
 use common::api::ssh_keys::{ADD, LIST, NewSshKey, REMOVE, SshKeyView};
 use common::digest::Digest;
 use common::id::TokenId;
-use common::person::PersonName;
 use common::rights::UserRole;
+use common::user::PersonName;
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{AddSshKey, Command, RemoveSshKey};
-use pacemaker_core::records::people::Scope;
+use pacemaker_core::records::users::Scope;
 
 use crate::http::Api;
 use crate::http::account::session_of;

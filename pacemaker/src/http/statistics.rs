@@ -12,12 +12,12 @@ use common::statistics::{Amount, Subject, Window};
 use common::time::{Span, Timestamp};
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::State;
+use pacemaker_core::records::users::Scope;
 
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::statistics::{Subjects, point};
-use pacemaker_core::records::people::Scope;
+use crate::monitoring::statistics::{Subjects, point};
 
 /// The most points in one answer: 8,000 applications with the usual 60, and 50 MB of JSON.
 const POINTS_OF_ALL_MAX: u64 = 500_000;

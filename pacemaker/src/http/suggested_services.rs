@@ -6,11 +6,12 @@
 use std::path::Path;
 
 use common::api::applications::SuggestedService;
+use common::application::keep::KeptPath;
 use common::application::{ServiceSpec, VersionSpec};
 use common::credentials::usual_variables;
 use common::id::{ServiceName, WorkspaceStub};
-use common::keep::KeptPath;
-use common::manifest::{Notice, service};
+use common::manifest::Notice;
+use common::manifest::service;
 use common::secret::Hidden;
 use common::suggestions::{
     LINK_MEDIA, MEDIA, SERVICE_VARIABLES_MAX_BYTES, SERVICES_KEY, SERVICES_MAX,
@@ -18,10 +19,10 @@ use common::suggestions::{
 use pacemaker_core::State;
 use pacemaker_core::command::{AddService, Command};
 
+use crate::auth::random::random_key;
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::error::{ApiResult, Failure};
-use crate::random::random_key;
 
 /// A release that is about to be deployed, and its workspace.
 #[derive(Clone, Copy)]

@@ -1,13 +1,14 @@
 //! Every endpoint, once: one line for each resource.
 
+use super::users;
 use crate::http::endpoint::Route;
 use crate::http::{
     account, applications, backups, buckets, certificates, changes, clocks, cluster,
     cluster_backups, crons, disks, dns, domains, git, hostnames, imports, jobs, join, keep,
-    log_drains, log_search, moves, nodes, notifications, offers, packages, people, recovery,
-    registries, replicas, reports, repositories, routes, rules, runs, runtimes, second_factor,
-    services, sessions, settings, ssh_keys, standby, statistics, tokens, upgrades, usage,
-    user_tokens, why, workspaces,
+    log_drains, log_search, moves, nodes, notifications, offers, packages, recovery, registries,
+    replicas, reports, repositories, routes, rules, runs, runtimes, second_factor, services,
+    sessions, settings, ssh_keys, standby, statistics, tokens, upgrades, usage, user_tokens, why,
+    workspaces,
 };
 
 /// All endpoints.
@@ -44,7 +45,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         clocks::endpoints,
         tokens::endpoints,
         user_tokens::endpoints,
-        people::endpoints,
+        users::endpoints,
         sessions::endpoints,
         account::endpoints,
         second_factor::endpoints,

@@ -13,7 +13,7 @@ use pacemaker_client::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command};
 
-use crate::authority::Authority;
+use crate::auth::authority::Authority;
 use crate::config::token_hash;
 use crate::http::Api;
 use crate::http::certificates::{authority, pacemakers};

@@ -8,10 +8,10 @@ use common::time::Timestamp;
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::cluster::usage::{Amounts, month_of};
 
+use crate::duties::usage::Meter;
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::usage::Meter;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![typed(&USAGE, usage)]

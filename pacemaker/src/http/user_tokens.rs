@@ -5,19 +5,19 @@ use std::sync::Arc;
 use common::api::NoQuery;
 use common::api::tokens::{CREATE, CreateToken, LIST, REVOKE, TokenView};
 use common::id::TokenId;
-use common::person::PersonName;
 use common::rights::UserRole;
+use common::user::PersonName;
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command, RevokeToken};
-use pacemaker_core::people::ADMINISTRATOR;
+use pacemaker_core::records::users::{AccessToken, Scope};
+use pacemaker_core::users::ADMINISTRATOR;
 
+use super::users::{no_place, scope};
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::http::people::{no_place, scope};
-use pacemaker_core::records::people::{AccessToken, Scope};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![

@@ -6,11 +6,11 @@ use common::api::why::EXPLAIN;
 use common::api::{Explanation, WhyQuery};
 use common::rights::UserRole;
 use pacemaker_core::State;
+use pacemaker_core::records::users::Scope;
 
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
-use pacemaker_core::records::people::Scope;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![typed(&EXPLAIN, explain)]

@@ -14,12 +14,12 @@ use pacemaker_core::State;
 use pacemaker_core::command::{
     self, ChangeWorkspace, Command, DeleteWorkspace, LimitWorkspace, Outcome,
 };
+use pacemaker_core::records::users::Scope;
 
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
-use pacemaker_core::records::people::Scope;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![

@@ -8,10 +8,10 @@ use common::node::{Node, NodeState, Role};
 use common::time::{Span, Timestamp};
 use pacemaker_client::Connections;
 use pacemaker_core::State;
-use pacemaker_core::sightings::Sightings;
+use pacemaker_core::node_reports::Sightings;
 use tokio::task::JoinSet;
 
-use crate::replica::Replica;
+use crate::consensus::replica::Replica;
 
 /// The most probes at once. If the network is cut, they must not take a socket for each of a thousand nodes.
 const AT_ONCE: usize = 64;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::assignment::{HeartReport, Load, Report, RouterReport};
 use common::id::NodeId;
 use common::time::{Span, Timestamp};
-use pacemaker_core::sightings::{Sighting, Sightings};
+use pacemaker_core::node_reports::{Sighting, Sightings};
 
 /// If more time than this passes between two passes, this process was stalled, not the nodes: it was stopped or
 /// starved, or its clock was set. That is three missed passes.

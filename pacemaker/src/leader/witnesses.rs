@@ -11,7 +11,7 @@ use common::id::NodeId;
 use common::time::Span;
 use tokio::task::JoinSet;
 
-use crate::peer::{PeerResponse, Request};
+use crate::consensus::peer::{PeerResponse, Request};
 use crate::raft::Proposer;
 
 /// The timeout for a follower's response.

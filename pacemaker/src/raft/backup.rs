@@ -20,8 +20,8 @@ use super::recovery::leap;
 use super::snapshot_files::{Image, SnapshotFiles};
 use super::types::{MemberNode, SnapshotMeta, StoredMembership, Vote};
 use super::{Proposer, SNAPSHOT_DIRECTORY, open_log};
-use crate::identity::Identity;
-use crate::metrics::Metrics;
+use crate::consensus::identity::Identity;
+use crate::monitoring::metrics::Metrics;
 
 /// The state at one moment, in the form of a snapshot.
 #[derive(Debug)]

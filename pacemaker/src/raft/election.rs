@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::peer::{Ballot, Event, Group, Member, PeerAddress, StoredLogId, StoredVote};
+use crate::consensus::peer::{Ballot, Event, Group, Member, PeerAddress, StoredLogId, StoredVote};
 use crate::raft::{Proposer, Status};
 
 /// Within this time, the others notice the same, and give up their leases, too.

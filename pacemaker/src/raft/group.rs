@@ -7,7 +7,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{ChangeMembers, Instant as _, RaftMetrics, ServerState};
 
-use crate::peer::{Group, Member, PeerAddress};
+use crate::consensus::peer::{Group, Member, PeerAddress};
 use crate::raft::types::{MemberNode, TypeConfig};
 use crate::raft::{ProposeError, Proposer};
 

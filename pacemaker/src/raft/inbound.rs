@@ -10,7 +10,7 @@ use openraft::{ReadPolicy, Snapshot};
 use pacemaker_core::command::Command;
 use tokio::sync::mpsc;
 
-use crate::peer::{
+use crate::consensus::peer::{
     Append, AppendResult, Ballot, PeerResponse, ResponseSender, SnapshotChunk, StoredVote, Transfer,
 };
 use crate::raft::snapshot_files::Image;

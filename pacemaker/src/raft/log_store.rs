@@ -34,6 +34,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 use tokio::sync::{mpsc, oneshot};
+
 #[cfg(not(test))]
 use tokio::task::spawn_blocking;
 
@@ -43,8 +44,8 @@ use self::journal::Lengths;
 use self::replay::OpenedLog;
 use self::tail::Tail;
 use self::write::Write;
-use crate::metrics::Metrics;
-use crate::peer::{StoredLogId, StoredVote};
+use crate::consensus::peer::{StoredLogId, StoredVote};
+use crate::monitoring::metrics::Metrics;
 #[cfg(test)]
 use crate::raft::simulation::runtime::spawn_blocking;
 use crate::raft::types::{self, Entry, LogId, TypeConfig, Vote};

@@ -1,4 +1,4 @@
-//! The network that openraft uses: translates its requests into those of [`crate::peer`].
+//! The network that openraft uses: translates its requests into those of [`crate::consensus::peer`].
 //!
 //! If a peer cannot be reached, openraft is told immediately, and waits before it tries again. Appends of one stream
 //! are sent one after the other, without waiting for answers.
@@ -20,7 +20,7 @@ use openraft::raft::{
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
-use crate::peer::{CallError, Lane, Link, PeerResponse, Peers, Request, SnapshotChunk};
+use crate::consensus::peer::{CallError, Lane, Link, PeerResponse, Peers, Request, SnapshotChunk};
 use crate::raft::types::{MemberNode, SnapshotBytes, TypeConfig};
 use crate::raft::wire;
 

@@ -18,9 +18,9 @@ use tokio_util::task::TaskTracker;
 use super::Raft;
 use super::disk_space::DiskSpace;
 use super::types::{Proposal, TypeConfig};
-use crate::metrics::{Metrics, ResultLabel};
-use crate::peer::{CallError, PeerResponse, Peers, Request, SharedCommand};
-use crate::replica::Replica;
+use crate::consensus::peer::{CallError, PeerResponse, Peers, Request, SharedCommand};
+use crate::consensus::replica::Replica;
+use crate::monitoring::metrics::{Metrics, ResultLabel};
 
 /// How long a proposal waits for a leader with a valid lease.
 const LEADER_PATIENCE: Duration = Duration::from_secs(5);

@@ -4,7 +4,7 @@
 //! ```text
 //! every member connected, each with version N ──► AdoptProtocol N ──► in force, for good
 //! ```
-//! Members report their protocol version when they connect ([`crate::peer`]). While one of them is not connected, or
+//! Members report their protocol version when they connect ([`crate::consensus::peer`]). While one of them is not connected, or
 //! has an earlier version, no version is adopted: from then on, the log could contain something that stops this
 //! member.
 
@@ -177,7 +177,7 @@ fn common_protocol(members: &[MemberProtocol]) -> Option<ProtocolVersion> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::PeerAddress;
+    use crate::consensus::peer::PeerAddress;
     use crate::raft::tests::{initialize, start, workspace};
 
     #[test]

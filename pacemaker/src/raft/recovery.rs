@@ -19,13 +19,13 @@ use futures_util::stream;
 use openraft::RaftLogReader as _;
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
 
-use crate::identity::{Identity, IdentityError};
-use crate::metrics::Metrics;
+use crate::consensus::identity::{Identity, IdentityError};
+use crate::consensus::replica::Replica;
+use crate::monitoring::metrics::Metrics;
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{LeaderId, LogId, Vote};
 use crate::raft::{OpenError, open};
-use crate::replica::Replica;
 
 /// How many terms and entries to skip, in addition to those for the time that has passed: more than the old group can
 /// have had in a day that no clock has recorded.
@@ -173,7 +173,7 @@ mod tests {
     use common::time::Span;
 
     use super::*;
-    use crate::peer::PeerAddress;
+    use crate::consensus::peer::PeerAddress;
     use crate::raft::tests::{initialize, start, workspace};
 
     #[tokio::test]

@@ -11,8 +11,8 @@ use testing::Released;
 use super::log_store::LogStore;
 use super::snapshot_files::{HEADER_BYTES, Image, SnapshotFiles};
 use super::state_machine::StateMachine;
-use crate::metrics::Metrics;
-use crate::replica::Replica;
+use crate::consensus::replica::Replica;
+use crate::monitoring::metrics::Metrics;
 
 #[tokio::test]
 async fn log_of_the_first_release_gives_the_very_snapshot_that_it_wrote() {

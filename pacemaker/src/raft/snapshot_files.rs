@@ -19,11 +19,12 @@ use pacemaker_core::State;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::peer::StoredLogId;
+use crate::consensus::peer::StoredLogId;
+use crate::consensus::replica::ReplicaState;
+
 #[cfg(test)]
 use crate::raft::simulation::snapshots::SimulatedSnapshots;
 use crate::raft::types::{SnapshotBytes, SnapshotMeta, StoredMembers, StoredMembership, damaged};
-use crate::replica::ReplicaState;
 
 /// The first bytes of every snapshot file.
 const MAGIC: &[u8; 6] = b"PMSNAP";

@@ -18,16 +18,17 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, Membership, OptionalSend, RaftSnapshotBuilder, Snapshot};
 use pacemaker_core::command::{AdoptProtocol, Command, Outcome, Rejection};
 use tokio::sync::watch;
+
 #[cfg(not(test))]
 use tokio::task::spawn_blocking;
 
+use crate::consensus::replica::{Replica, ReplicaState, has_changed};
 #[cfg(test)]
 use crate::raft::simulation::runtime::spawn_blocking;
 use crate::raft::snapshot_files::{Image, SnapshotFiles};
 use crate::raft::types::{
     LogId, MemberNode, Proposal, Reply, SnapshotBytes, SnapshotMeta, StoredMembership, TypeConfig,
 };
-use crate::replica::{Replica, ReplicaState, has_changed};
 
 /// Time between two attempts to write a snapshot to a full disk. Each may write most of it.
 const ROOM_INTERVAL: Duration = Duration::from_secs(1);

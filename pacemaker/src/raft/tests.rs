@@ -1,15 +1,13 @@
 //! Tests of the store: openraft's own suite, and what a restart finds.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::ops::Range;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
+use std::{fs, io};
 
 use openraft::entry::RaftEntry as _;
 use openraft::storage::{IOFlushed, RaftLogStorage as _};
@@ -29,9 +27,9 @@ use super::snapshot_files::SnapshotFiles;
 use super::state_machine::StateMachine;
 use super::types::{Entry, LeaderId, LogId, Proposal, TypeConfig, Vote};
 use super::{KEEP_BEHIND_SNAPSHOT, Proposer, SNAPSHOT_EVERY};
-use crate::metrics::Metrics;
-use crate::peer::{Credentials, PeerAddress, Peers};
-use crate::replica::Replica;
+use crate::consensus::peer::{Credentials, PeerAddress, Peers};
+use crate::consensus::replica::Replica;
+use crate::monitoring::metrics::Metrics;
 use pacemaker_core::records::cluster::ClusterSettings;
 
 #[derive(Clone, Copy)]

@@ -5,9 +5,8 @@
 //! and checks what it reads.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-use std::io;
 use std::sync::Arc;
+use std::{fmt, io};
 
 use bytes::Bytes;
 use common::time::Timestamp;
@@ -17,7 +16,7 @@ use pacemaker_core::command::{Command, Outcome, Rejection};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
 
-use crate::peer::{PeerAddress, StoredLogId, StoredVote};
+use crate::consensus::peer::{PeerAddress, StoredLogId, StoredVote};
 
 /// In unit tests, tasks and random numbers may belong to a simulated machine.
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Converts between openraft's requests and those of [`crate::peer`].
+//! Converts between openraft's requests and those of [`crate::consensus::peer`].
 
 use std::io;
 
@@ -8,7 +8,9 @@ use openraft::raft::{
     VoteRequest, VoteResponse,
 };
 
-use crate::peer::{Append, AppendResult, Ballot, Blob, PeerResponse, Transfer, VoteResult};
+use crate::consensus::peer::{
+    Append, AppendResult, Ballot, Blob, PeerResponse, Transfer, VoteResult,
+};
 use crate::raft::types::{self, TypeConfig};
 
 pub(super) fn blob(bytes: Bytes) -> Blob {

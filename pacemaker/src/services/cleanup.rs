@@ -11,7 +11,7 @@ use super::providing::{ServiceDuty, in_time};
 use super::servers::ManagedService;
 use super::{existing, provider};
 use crate::context::ClusterContext;
-use crate::duties::AttemptOutcome;
+use crate::duties::runner::AttemptOutcome;
 
 /// The pauses between attempts, which become long, because this is not urgent.
 pub(super) const PAUSES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));

@@ -22,11 +22,11 @@ use serde_json::{Map, Value};
 use super::cleanup::PAUSES;
 use super::servers::ManagedService;
 use super::{PATIENCE, ServiceRequest, provider};
-use crate::blobs::JobLogs;
+use crate::auth::sealing::Sealer;
 use crate::context::ClusterContext;
-use crate::duties::{AttemptOutcome, Duty};
+use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::raft::{ProposeError, Proposer};
-use crate::sealing::Sealer;
+use crate::storage::blobs::JobLogs;
 
 /// The pause between two attempts at what a job waits for.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

@@ -16,7 +16,7 @@ use super::account::{Account, object};
 use super::beside::{DataBeside, Swap};
 use super::transfer::{Content, ImportTarget, reading, writing};
 use super::{Checked, Made, Provider, ServiceRequest, greeted};
-use crate::thread::spawn_blocking;
+use crate::consensus::thread::spawn_blocking;
 
 pub(super) struct Redis;
 

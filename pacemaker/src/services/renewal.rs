@@ -7,7 +7,7 @@ use pacemaker_core::State;
 use pacemaker_core::command::{Command, RenewServices};
 
 use super::providing::ServiceDuty;
-use crate::duties::AttemptOutcome;
+use crate::duties::runner::AttemptOutcome;
 
 /// The pause between two attempts. If a release fails, it is not repeated at once, because it may need a backup first.
 const PAUSE: Duration = Duration::from_secs(30);

@@ -10,13 +10,13 @@ use common::manifest::service::Server;
 use common::secret::Secret;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, MakeServer, RemoveServer};
+use pacemaker_core::records::services::Offer;
 use pacemaker_core::services::ServerState;
 use tokio::time::Instant;
 
 use super::providing::TermProposer;
-use crate::replica::Replica;
-use crate::sealing::{OFFER, Sealer};
-use pacemaker_core::records::services::Offer;
+use crate::auth::sealing::{OFFER, Sealer};
+use crate::consensus::replica::Replica;
 
 /// The name under which the password is sealed.
 const PASSWORD: &str = "SERVER_PASSWORD";

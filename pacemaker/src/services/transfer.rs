@@ -17,8 +17,8 @@ use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 
 use super::beside::{DataBeside, Swap};
 use super::{Provider, ServiceRequest, WalReader, existing, provider};
+use crate::consensus::thread::spawn_blocking;
 use crate::context::ClusterContext;
-use crate::thread::spawn_blocking;
 
 /// The buffer between a thread and the reader of its output.
 const PIPE_BYTES: usize = 256 * 1024;

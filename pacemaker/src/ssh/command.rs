@@ -7,17 +7,15 @@ use common::api::runs::{HeartRun, RunEnd, Terminal, TerminalSize};
 use common::api::ssh_keys::{SESSION_COMMAND, SESSION_VERB};
 use common::frames::{FrameKind, frame};
 use common::id::ApplicationName;
-
 use futures_util::{Stream, stream};
-
 use russh::server::Msg;
 use russh::{Channel, ChannelMsg, ChannelReadHalf, ChannelWriteHalf, Error};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::connection::SshUser;
 use super::{COMMANDS_PER_USER_MAX, SshServer};
-use crate::random::random_key;
-use crate::task::{DelegatedTask, RunningTask, TaskEvent};
+use crate::auth::random::random_key;
+use crate::nodes::task::{DelegatedTask, RunningTask, TaskEvent};
 
 /// SSH's number for standard error.
 const STDERR: u32 = 1;

@@ -5,9 +5,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use common::launch::quoted;
-use common::person::PersonName;
 use common::secret::Secret;
-use pacemaker_core::people::Rights;
+use common::user::PersonName;
+use pacemaker_core::users::Rights;
 use russh::keys::PublicKey;
 use russh::server::{
     Auth, ChannelOpenHandle, Handler, Msg, PublicKeyOffer, Session, VerifiedPublicKey, start_stream,

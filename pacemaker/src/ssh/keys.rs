@@ -10,7 +10,7 @@ use russh::keys::ssh_key::private::Ed25519Keypair;
 use russh::keys::ssh_key::public::KeyData;
 use russh::keys::{HashAlg, PrivateKey, PublicKey};
 
-use crate::sealing::Sealer;
+use crate::auth::sealing::Sealer;
 
 /// The shortest RSA key that is still considered safe.
 const RSA_MIN_BITS: u32 = 2048;

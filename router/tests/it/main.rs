@@ -17,23 +17,21 @@ mod harness;
 #[cfg(test)]
 mod https;
 #[cfg(test)]
+mod idle_connections;
+#[cfg(test)]
 mod limits;
 #[cfg(test)]
 mod lookup;
 #[cfg(test)]
 mod observation;
 #[cfg(test)]
-mod own;
-#[cfg(test)]
-mod passing;
+mod own_responses;
 #[cfg(test)]
 mod proxy_protocol;
 #[cfg(test)]
 mod refusals;
 #[cfg(test)]
-mod resting;
-#[cfg(test)]
-mod several;
+mod several_pacemakers;
 #[cfg(test)]
 mod smuggling;
 #[cfg(test)]
@@ -42,6 +40,8 @@ mod tables;
 mod tls;
 #[cfg(test)]
 mod tools;
+#[cfg(test)]
+mod transparency;
 #[cfg(test)]
 mod uploads;
 #[cfg(test)]

@@ -244,7 +244,7 @@ impl Start<'_> {
             api: format!("http://{}", self.api),
             tags: self.settings.tags.clone(),
             zone: self.settings.zone.clone(),
-            runtimes: heart::runtime::offered(),
+            runtimes: heart::runtimes::offered(),
             builds: common::node::BuildCapacity::default(),
         }
     }

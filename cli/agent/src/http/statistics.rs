@@ -7,8 +7,7 @@ use axum::extract::{Query, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
-use common::api::statistics::OF_NODE;
-use common::statistics::Question;
+use common::api::statistics::{OF_NODE, Question};
 use tokio::sync::Semaphore;
 
 use crate::clock::now;

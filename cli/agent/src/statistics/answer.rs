@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use common::statistics::{Moment, Question, Record, Window};
+use common::api::statistics::Question;
+use common::statistics::{Moment, Record, Window};
 use common::time::Timestamp;
 
 use super::minutes::Minutes;

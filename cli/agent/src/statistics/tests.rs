@@ -1,8 +1,8 @@
 //! Tests of queries for seconds and minutes, before and after a restart.
 
-use common::api::statistics::{SeriesOf, StatisticsQuery};
+use common::api::statistics::{Question, SeriesOf, StatisticsQuery};
 use common::id::{ApplicationId, InstanceId, InstanceTypeName, VersionNumber};
-use common::statistics::{Amount, Latency, Question, Record, Subject, Window};
+use common::statistics::{Amount, Latency, Record, Subject, Window};
 
 use super::*;
 

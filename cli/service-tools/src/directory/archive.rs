@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread::JoinHandle;
 
+use common::application::image::VOLUMES;
 use common::assignment::{DISK_KEPT_BYTES, service_of_directory};
-use common::image::VOLUMES;
 use flate2::Compression;
 use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;

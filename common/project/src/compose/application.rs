@@ -1,6 +1,6 @@
 //! A compose file as one application: its services become types with images, and its databases services of the cluster.
 
-use common::image::is_http_port;
+use common::application::image::is_http_port;
 use common::manifest::tree::Node;
 use serde_json::json;
 

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use common::manifest::service::REDIS;
 
 use super::super::Unknown;
-use super::super::database::{Database, PARTS};
 use super::super::draft::Draft;
 use super::service::Service;
+use crate::draft::database::{Database, PARTS};
 
 /// The publishers whose images are the plain servers. Others add extensions, so their images run as they are.
 const PUBLISHERS: [&str; 4] = ["", "library", "bitnami", "valkey"];

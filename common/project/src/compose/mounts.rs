@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use common::image::absolute_path;
-use common::image::interpolation::interpolate;
+use common::application::image::absolute_path;
+use common::application::image::interpolation::interpolate;
 use common::manifest::tree::Node;
 
 use super::super::Unknown;

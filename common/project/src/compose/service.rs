@@ -383,7 +383,7 @@ impl<'a> Service<'a> {
             let image = self
                 .text("image")
                 .ok_or_else(|| refused("has neither `image` nor `build`"))?;
-            if !common::image::is_reference(&image) {
+            if !common::application::image::is_reference(&image) {
                 return Err(refused(&format!(
                     "has the image `{image}`, which is not a valid name: set its variables in .env"
                 )));
@@ -407,7 +407,7 @@ impl<'a> Service<'a> {
         let text = file
             .and_then(|file| (self.source.read)(&file))
             .ok_or_else(|| refused("has no Dockerfile in its directory"))?;
-        for path in docker::image::volumes(&text, field("target").as_deref()) {
+        for path in docker::volumes(&text, field("target").as_deref()) {
             if !mounts
                 .volumes
                 .iter()

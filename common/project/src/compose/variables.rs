@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::image::interpolation::{Interpolated, interpolate};
+use common::application::image::interpolation::{Interpolated, interpolate};
 use common::manifest::is_reserved_variable;
 use common::manifest::tree::Node;
 use common::secret::{Secret, names_a_secret};

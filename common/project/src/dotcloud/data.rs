@@ -2,9 +2,9 @@
 
 use common::manifest::service::{MYSQL, POSTGRES, REDIS};
 
-use super::super::database::Database;
 use super::super::draft::Draft;
 use super::service::Service;
+use crate::draft::database::Database;
 
 /// Adds a database, or names the variables for one that the cluster cannot run.
 pub(super) fn add(service: &Service, kind: &str, draft: &mut Draft) {

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use common::manifest::runtime;
 
 use super::super::draft::{Draft, Language, Process, Program};
-use super::super::write::taking_over;
 use super::super::{Source, crontab, supervisord};
 use super::program;
 use super::service::{Service, ServiceKind};
+use crate::draft::write::taking_over;
 
 /// Adds the instance types of a service.
 pub(super) fn add(service: &Service, source: &Source<'_>, draft: &mut Draft) {

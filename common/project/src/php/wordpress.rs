@@ -3,8 +3,8 @@
 use common::manifest::service::MYSQL;
 
 use super::super::Source;
-use super::super::database::Database;
 use super::super::draft::Draft;
+use crate::draft::database::Database;
 
 /// The file that identifies WordPress.
 pub(super) const SAMPLE: &str = "wp-config-sample.php";

@@ -4,8 +4,8 @@ use super::super::limits::INSTANCE_TYPES_MAX;
 use super::super::rule::{self, Rule, because};
 use super::super::runtime::{LAUNCH_COMMAND, STANDALONE_WAIT};
 use super::super::shape::{Key, List, Shape, Table};
+use crate::application::image::{VOLUMES_MAX, Volume, absolute_path, is_reference};
 use crate::id::InstanceTypeName;
-use crate::image::{VOLUMES_MAX, Volume, absolute_path, is_reference};
 
 /// The most Debian packages; a browser with all its libraries and fonts needs about eighty.
 const APT_MAX: usize = 256;

@@ -3,11 +3,11 @@
 use super::super::extensions::EXTENSIONS;
 use super::super::rule;
 use super::super::runtime::RUNTIMES;
-use super::super::service::SERVICES;
 use super::super::shape::{
     Key, KnownPlugin, List, Parameters, Plugin, Shape, Table, UnknownPlugins,
 };
 use super::COMMANDS;
+use crate::manifest::service::SERVICES;
 
 /// The plugin that spreads instances over nodes.
 pub(in super::super) const PLACEMENT_DEFAULT: &str = "paasmaker.placement.default";

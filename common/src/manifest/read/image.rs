@@ -4,8 +4,8 @@ use super::super::runtime::LAUNCH_COMMAND;
 use super::super::tree::Node;
 use super::{Read, boolean, each, items, name, need, span, text, whole};
 use crate::application::SandboxSpec;
+use crate::application::image::{HealthCommand, ImageSource, ImageSpec, Volume, absolute_path};
 use crate::id::InstanceTypeName;
-use crate::image::{HealthCommand, ImageSource, ImageSpec, Volume, absolute_path};
 use crate::launch;
 
 /// Reads the image of a type.

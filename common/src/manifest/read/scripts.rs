@@ -1,10 +1,9 @@
 //! The scripts that replace plugins of 2013.
 
-use crate::launch::quoted;
-
-use super::super::service::DIRECTORIES;
 use super::super::tree::Node;
 use super::{Read, items, need, text};
+use crate::launch::quoted;
+use crate::manifest::service::DIRECTORIES;
 
 /// Creates a virtual environment with the packages that a file lists.
 pub(super) fn python_packages(parameters: &Node) -> Read<Vec<String>> {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use common::application::StopSignal;
 use common::time::Span;
-use heart::shim::{
+use heart::process::shim::{
     ExitRecord, LogLimits, ProcessRecord, Secrets, Spawner, Specification, Started, kill_tree, log,
     request_stop,
 };

@@ -10,15 +10,15 @@ use common::api::tokens::{CREATE, CreateToken, LIST, REVOKE, TokenView};
 use common::api::{ApplicationFilter, NoQuery, workspaces};
 use common::digest::Digest;
 use common::id::TokenId;
-use common::person::PersonNameError;
 use common::rights::UserRole;
 use common::secret::Secret;
 use common::time::Span;
+use common::user::PersonNameError;
 use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::entry::{code_input, is_about_code, new_session, no_randomness};
-use super::people::{places, role_in_words, scope, wrong};
+use super::users::{places, role_in_words, scope, wrong};
 use super::{second_factor, ssh_keys};
 use crate::api_calls::{PageResult, Visitor};
 use crate::labels::{filled, time};

@@ -2,6 +2,7 @@
 
 mod add_cron;
 mod adding;
+mod alerts;
 mod crons;
 mod domains;
 mod export;
@@ -14,7 +15,6 @@ mod services;
 mod settings;
 mod standby;
 mod timeline;
-mod trouble;
 
 use std::sync::Arc;
 

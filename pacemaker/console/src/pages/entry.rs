@@ -8,14 +8,14 @@ use axum::extract::{ConnectInfo, Query, Request, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use common::api::account::{CODE_REFUSED, CODE_REQUIRED};
-use common::api::people::PROVIDER;
 use common::api::sessions::{
     LOG_IN, LOG_OUT, LogInProof, LogInRequest, PASSWORD_MIN_CHARACTERS, WHO,
 };
+use common::api::users::PROVIDER;
 use common::api::{NoQuery, Problem};
 use common::digest::Digest;
-use common::person::PersonName;
 use common::secret::Secret;
+use common::user::PersonName;
 use http::{HeaderMap, StatusCode};
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -23,7 +23,7 @@ use serde::Deserialize;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::labels::filled;
 use crate::page::{Page, Section, field_error, read_form};
-use crate::{Console, guard, session};
+use crate::{Console, guard, session, visitor_connection};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -163,7 +163,7 @@ async fn entrance(
                 }
             }
             p .hint { "No password yet, or lost your password or authenticator app? Ask an administrator for a link." }
-            @if guard::is_local(headers) { p .hint { "On the cluster's own machine, " code { "pm console" } " signs you in without a password." } }
+            @if visitor_connection::is_local(headers) { p .hint { "On the cluster's own machine, " code { "pm console" } " signs you in without a password." } }
         }
     });
     let status = problem.and_then(|problem| StatusCode::from_u16(problem.status).ok());
@@ -199,10 +199,10 @@ fn complaint(problem: Option<&Problem>) -> Markup {
 
 /// The page that explains why passwords are not accepted over an unencrypted connection.
 pub(super) fn unsafe_way(headers: &HeaderMap) -> Option<Page> {
-    if guard::is_safe(headers) {
+    if visitor_connection::is_safe(headers) {
         return None;
     }
-    let host = session::host(headers).unwrap_or_default();
+    let host = visitor_connection::host(headers).unwrap_or_default();
     let host = host.split(':').next().unwrap_or_default();
     let page = Page::new(Section::Outside, "This connection is not encrypted").still(html! {
         h1 { "This connection is not encrypted" }
@@ -340,7 +340,8 @@ async fn with_ticket(
     address: Option<axum::Extension<ConnectInfo<SocketAddr>>>,
 ) -> Response {
     // Requests through a router on this machine all have a local address.
-    let address = address.filter(|_| guard::is_local(&headers) && !guard::is_forwarded(&headers));
+    let address = address
+        .filter(|_| visitor_connection::is_local(&headers) && !guard::is_forwarded(&headers));
     let address = address.map(|axum::Extension(ConnectInfo(address))| address);
     let token = address.and_then(|address| console.tickets.take(&ticket, address));
     let token = token.as_ref().and_then(|token| token.to_str().ok());

@@ -18,7 +18,7 @@ use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::instances::Instance;
 use crate::records::outcome::{Rejection, stale};
-use crate::records::people::PLATFORM;
+use crate::records::users::PLATFORM;
 use crate::state::State;
 use crate::text::head;
 use crate::transition::Transition;

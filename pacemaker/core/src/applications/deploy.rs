@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use common::api::VersionState;
+use common::application::keep::KeptPath;
 use common::application::{InstanceTypeSpec, ServiceSpec, VersionSpec};
 use common::assignment::PackageReference;
 use common::digest::Digest;
 use common::id::{ApplicationId, VersionId, VersionNumber, WorkspaceStub};
 use common::job::{JobKind, StepName};
-use common::keep::KeptPath;
 use common::manifest::MANIFEST_MAX_BYTES;
 use common::origin::Origin;
 use common::protocol::ProtocolVersion;
@@ -27,7 +27,7 @@ use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::nodes::check_offered;
 use crate::records::applications::{Application, Version, VersionGoal, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
-use crate::records::people::Scope;
+use crate::records::users::Scope;
 use crate::state::State;
 use crate::transition::Transition;
 

@@ -9,9 +9,9 @@ use common::id::ApplicationId;
 use common::instance::InstanceState;
 
 use crate::instances::DesiredInstance;
+use crate::node_reports::Sightings;
 use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::instances::{Instance, ObservedState};
-use crate::sightings::Sightings;
 use crate::state::State;
 
 impl State {

@@ -6,10 +6,10 @@
 //! The heart carries the files over before the next process starts, whichever version that belongs to. So release
 //! commands, a failed deployment and a rollback all find the same data.
 
+use common::application::keep::{self, AssignedKeep, KeepError, KeptPath};
 use common::assignment::with_provider;
 use common::id::{ApplicationId, ApplicationName, InstanceId, NodeId, WorkspaceStub};
 use common::instance::InstanceGoal;
-use common::keep::{self, AssignedKeep, KeepError, KeptPath};
 use common::manifest::service::directory_credentials;
 use serde::{Deserialize, Serialize};
 

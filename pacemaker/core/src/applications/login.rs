@@ -7,11 +7,11 @@ use common::routing_table::Route;
 use common::rules::is_default;
 use common::workspace::PREVIEW_OF;
 
-use crate::people::Holder;
 use crate::records::applications::Application;
-use crate::records::people::Scope;
+use crate::records::users::Scope;
 use crate::state::State;
 use crate::transition::Transition;
+use crate::users::Holder;
 
 impl State {
     /// The number to sign a new session with. None unless the application asks for a login at this hostname, and the

@@ -11,12 +11,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::{PACKAGE_GRACE, PACKAGES_MAX};
 use crate::log_command::{AuditNote, Feature, LogCommand};
-use crate::people::Holder;
 use crate::records::applications::{Application, PackageRecord, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
-use crate::records::people::Scope;
+use crate::records::users::Scope;
 use crate::state::State;
 use crate::transition::Transition;
+use crate::users::Holder;
 
 /// Users that are remembered for each package, which is more than upload the same one by chance. A forgotten user has
 /// to upload it again.

@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::{MAINTENANCE_HOLD_MAX, NAME_MAX_CHARACTERS, PASSWORDS_MAX};
 use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::node_reports::Sightings;
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::records::rules::ApplicationRules;
-use crate::sightings::Sightings;
 use crate::state::State;
 use crate::transition::Transition;
 

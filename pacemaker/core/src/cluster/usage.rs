@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
-use crate::records::people::Scope;
 use crate::records::usage::UsageRecord;
+use crate::records::users::Scope;
 use crate::state::State;
 use crate::transition::Transition;
 

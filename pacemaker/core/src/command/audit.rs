@@ -7,7 +7,7 @@ use crate::command::Command;
 use crate::limits::CHANGES_MAX;
 use crate::log_command::AuditNote;
 use crate::records::outcome::{ApplyContext, Outcome};
-use crate::records::people::{Author, Change, Scope};
+use crate::records::users::{Author, Change, Scope};
 use crate::state::State;
 
 /// The entry of a command that has not been applied yet.

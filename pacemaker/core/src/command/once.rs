@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::command::Command;
 use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
-use crate::records::people::Author;
+use crate::records::users::Author;
 use crate::state::State;
 use crate::transition::Transition;
 

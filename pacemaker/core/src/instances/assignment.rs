@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::application::InstanceTypeSpec;
+use common::application::image::{ImageSpec, RegistryAccess};
 use common::assignment::{AssignedBuild, AssignedInstance, Assignment, PackageReference, Subject};
 use common::id::{InstanceId, InstanceTypeName, JobId, NodeId};
-use common::image::{ImageSpec, RegistryAccess};
 use common::instance::InstanceGoal;
 use common::job::StepName;
 use common::replication::{PLACE, SECOND_PLACE};
 
 use crate::limits::BUILD_TIMEOUT;
-use crate::networks::TypeRef;
+use crate::records::applications::TypeRef;
 use crate::records::applications::{Application, Version};
 use crate::records::instances::Instance;
 use crate::records::jobs::JobRecord;

@@ -26,8 +26,8 @@ use common::assignment::Load;
 use common::id::{Generation, NodeId};
 use common::time::Timestamp;
 
+use crate::node_reports::Sightings;
 use crate::records::nodes::NodeRecord;
-use crate::sightings::Sightings;
 use crate::state::State;
 
 /// The assumed memory of an instance that is not running yet, until its node's report replaces it.

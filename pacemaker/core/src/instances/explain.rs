@@ -6,9 +6,9 @@ use common::instance::{InstanceGoal, InstanceState};
 use common::node::Role;
 use common::workspace::DEFAULT_WORKSPACE;
 
-use super::desire::{DesiredInstance, is_worn};
+use super::desired_state::{DesiredInstance, is_worn};
+use crate::node_reports::Sightings;
 use crate::records::instances::{Exposure, Instance};
-use crate::sightings::Sightings;
 use crate::state::State;
 
 impl State {

@@ -3,7 +3,7 @@
 use common::id::{Generation, InstanceId};
 use common::instance::{InstanceGoal, InstanceState};
 
-use super::desire::DesiredInstance;
+use super::desired_state::DesiredInstance;
 use crate::records::instances::{Exposure, Instance};
 use crate::records::outcome::{Rejection, stale};
 use crate::transition::Transition;

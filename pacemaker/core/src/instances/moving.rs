@@ -5,7 +5,7 @@ use common::id::{InstanceId, NodeId};
 use common::instance::InstanceGoal;
 use serde::{Deserialize, Serialize};
 
-use super::desire::is_met;
+use super::desired_state::is_met;
 use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::instances::{Exposure, Instance};

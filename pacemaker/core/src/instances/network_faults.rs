@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::id::{InstanceId, NodeId};
 
+use crate::node_reports::Sightings;
 use crate::plan_builder::Reachability;
 use crate::records::instances::{Instance, Unreachable};
-use crate::sightings::Sightings;
 use crate::state::State;
 
 /// The number of listed instances of a node. `pm status` has the others.

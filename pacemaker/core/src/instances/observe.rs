@@ -11,7 +11,7 @@ use common::instance::{Failure, InstanceState, OUTPUT_TAIL_MAX_BYTES};
 use common::node::Role;
 use common::protocol::ProtocolVersion;
 
-use super::desire::has_no_process;
+use super::desired_state::has_no_process;
 use crate::action::Action;
 use crate::limits::MESSAGE_MAX_BYTES;
 use crate::plan_builder::PlanBuilder;

@@ -7,7 +7,7 @@ use common::job::StepName;
 use common::time::Timestamp;
 
 use super::candidates::{Candidates, PlacementRequest};
-use super::desire::{DesiredInstance, TypeDesire, is_worn};
+use super::desired_state::{DesiredInstance, TypeDesire, is_worn};
 use crate::action::Action;
 use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, Version};

@@ -3,7 +3,7 @@
 use common::instance::InstanceState;
 
 use super::spread::{TypeGroup, may_have_files};
-use crate::sightings::Sightings;
+use crate::node_reports::Sightings;
 use crate::state::State;
 
 /// The most problems of this kind in one status. `pm status` has the others.

@@ -5,7 +5,7 @@ use common::id::VersionNumber;
 use common::instance::{InstanceGoal, InstanceState};
 use common::node::Role;
 
-use super::desire::is_met;
+use super::desired_state::is_met;
 use crate::records::applications::{Application, Version};
 use crate::records::instances::Instance;
 use crate::state::State;

@@ -17,7 +17,7 @@ use common::id::{InstanceId, NodeId};
 use common::instance::{InstanceGoal, InstanceState};
 use common::time::Timestamp;
 
-use super::desire::{DesiredInstance, TypeDesire, is_met, is_worn};
+use super::desired_state::{DesiredInstance, TypeDesire, is_met, is_worn};
 use crate::records::instances::{Exposure, Instance};
 use crate::state::State;
 

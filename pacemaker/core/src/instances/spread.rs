@@ -14,9 +14,9 @@ use common::assignment::Usage;
 use common::id::{ApplicationId, InstanceId, InstanceTypeName, NodeId};
 use common::protocol::ProtocolVersion;
 
+use crate::node_reports::Sightings;
 use crate::records::applications::{Application, Version};
 use crate::records::instances::Instance;
-use crate::sightings::Sightings;
 use crate::state::State;
 
 /// The most moves in one plan. Each takes seconds, and the cluster has changed by the end of so many.

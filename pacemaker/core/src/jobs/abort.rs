@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::jobs::FINAL_BACKUP_STEP;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
-use crate::records::people::Scope;
+use crate::records::users::Scope;
 use crate::state::State;
 use crate::transition::Transition;
 

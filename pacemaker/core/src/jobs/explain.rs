@@ -8,9 +8,9 @@ use common::time::Timestamp;
 
 use super::steps::StepContext;
 use crate::instances::quoted;
+use crate::node_reports::Sightings;
 use crate::records::applications::{Application, Version};
 use crate::records::jobs::JobRecord;
-use crate::sightings::Sightings;
 use crate::state::State;
 
 impl State {

@@ -18,12 +18,12 @@ use common::job::{JobKind, JobState, StepName};
 use common::protocol::ProtocolVersion;
 
 use crate::action::Action;
+use crate::node_reports::Sightings;
 use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::instances::Instance;
 use crate::records::jobs::{FINAL_BACKUP_STEP, JobRecord};
 use crate::records::outcome::{Rejection, stale};
-use crate::sightings::Sightings;
 use crate::state::State;
 use crate::transition::Transition;
 

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::runtimes::RuntimeView;
+use common::application::image::Ability;
 use common::application::{InstanceTypeSpec, PlacementSpec, RuntimeSpec, VersionSpec};
 use common::digest::Digest;
 use common::fetched_language::{FETCHED, FetchableLanguage};
 use common::id::NodeId;
-use common::image::Ability;
 use common::manifest::runtime;
 use common::node::{NodeDescription, NodeState, Role};
 use common::protocol::ProtocolVersion;

@@ -13,10 +13,10 @@ use common::node::{NodeState, Role};
 use common::time::{Span, Timestamp};
 
 use crate::action::Action;
+use crate::node_reports::Sightings;
 use crate::plan_builder::PlanBuilder;
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Rejection, stale};
-use crate::sightings::Sightings;
 use crate::state::State;
 use crate::transition::Transition;
 

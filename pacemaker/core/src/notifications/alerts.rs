@@ -14,8 +14,8 @@ use crate::limits::MESSAGE_MAX_BYTES;
 use crate::records::applications::Application;
 use crate::records::crons::RunPhase;
 use crate::records::instances::Instance;
-use crate::records::people::{PLATFORM, Scope};
 use crate::records::repositories::{BRANCH, FetchRecord};
+use crate::records::users::{PLATFORM, Scope};
 use crate::state::State;
 use crate::text::{head, tail};
 

@@ -12,7 +12,7 @@ use crate::limits::{CHANNELS_MAX, CHANNELS_PER_AUTHOR_MAX};
 use crate::log_command::{AuditNote, Feature, LogCommand};
 use crate::records::notifications::{Channel, Heartbeat, MailServer, Notifications, Subscription};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
-use crate::records::people::Scope;
+use crate::records::users::Scope;
 use crate::state::State;
 use crate::text::check_text;
 use crate::transition::Transition;

@@ -7,8 +7,8 @@ use common::size::ByteSize;
 use common::time::Span;
 
 use super::Alert;
-use crate::records::people::Scope;
-use crate::sightings::Sightings;
+use crate::node_reports::Sightings;
+use crate::records::users::Scope;
 use crate::state::State;
 
 /// Fewer failed or slow requests than this in a minute are not worth waking a person.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::VersionState;
+use common::application::keep::KeptPath;
 use common::application::{CronKey, CronSpec, HOME, InstanceTypeSpec, ServiceSpec, VersionSpec};
 use common::assignment::{PackageReference, ServiceCredentials};
 use common::id::{
@@ -10,7 +11,6 @@ use common::id::{
     NodeId, ServiceName, VersionId, VersionNumber, WorkspaceId,
 };
 use common::instance::GoneInstance;
-use common::keep::KeptPath;
 use common::origin::Origin;
 use common::replication::fails_over;
 use common::revision::Revision;
@@ -523,4 +523,12 @@ pub struct Warm {
     pub version: VersionNumber,
     /// When it is stopped.
     pub until: Timestamp,
+}
+
+/// An instance type with its release and application.
+#[derive(Clone, Copy)]
+pub(crate) struct TypeRef<'a> {
+    pub(crate) application: &'a Application,
+    pub(crate) version: &'a Version,
+    pub(crate) spec: &'a InstanceTypeSpec,
 }

@@ -1,5 +1,7 @@
 //! Backups of services, and the buckets that keep them.
 
+pub mod archives;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::backups::{BackupOccasion, BackupSet, FileConsistency, TestRestore};
@@ -9,7 +11,7 @@ use common::id::{ApplicationName, PluginName, ServiceName, WorkspaceId};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::records::archives::Archive;
+use super::backups::archives::Archive;
 use crate::records::services::Move;
 use crate::records::settings::Sealed;
 

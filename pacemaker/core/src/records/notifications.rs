@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use common::api::notifications::{ChannelKind, Notification};
 use common::id::ChannelId;
-use common::person::PersonName;
 use common::time::Timestamp;
+use common::user::PersonName;
 use serde::{Deserialize, Serialize};
 
-use crate::records::people::Scope;
+use super::users::Scope;
 use crate::records::settings::Sealed;
 
 /// Everything about notifications.

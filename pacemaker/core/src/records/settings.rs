@@ -23,6 +23,6 @@ pub struct Registry {
     pub mirror: Option<String>,
     /// The user name.
     pub username: Option<String>,
-    /// A [`RegistryAccess`](common::image::RegistryAccess) as JSON, sealed under the name of its variable.
+    /// A [`RegistryAccess`](common::application::image::RegistryAccess) as JSON, sealed under the name of its variable.
     pub access: Sealed,
 }

@@ -9,8 +9,8 @@ use super::archives::{bytes_on_pacemakers, exceeds_limits};
 use super::servers::ServerState;
 use crate::limits::{ARCHIVE_FILES_MAX, ARCHIVE_MAX_BYTES, RECOVERY_WINDOW};
 use crate::records::applications::Application;
-use crate::records::archives::Archive;
 use crate::records::backups::Backup;
+use crate::records::backups::archives::Archive;
 use crate::state::State;
 
 /// The age of a server at which its archive begins. Before, it is usually busy with migrations or an import.

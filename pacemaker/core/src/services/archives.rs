@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::{ARCHIVE_FILES_MAX, ARCHIVE_MAX_BYTES, MESSAGE_MAX_BYTES, RECOVERY_WINDOW};
 use crate::log_command::{AuditNote, Feature, LogCommand};
-use crate::records::archives::{Archive, Chain, LogHead};
+use crate::records::backups::archives::{Archive, Chain, LogHead};
 use crate::records::backups::{Backup, BackupLocation, Backups};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;

@@ -2,8 +2,8 @@
 
 use common::api::backups::FileConsistency;
 use common::api::services::{BackupPlan, FailingBackup};
+use common::application::image::VOLUMES;
 use common::id::ApplicationId;
-use common::image::VOLUMES;
 use common::protocol::ProtocolVersion;
 use common::time::{Span, Timestamp};
 use common::workspace::DEFAULT_WORKSPACE;

@@ -4,8 +4,8 @@ use common::assignment::MissingProgram;
 use common::id::NodeId;
 use common::manifest::service::servers;
 
+use crate::node_reports::Sightings;
 use crate::nodes::{data_in_words, workspace_flag};
-use crate::sightings::Sightings;
 use crate::state::State;
 
 impl State {

@@ -19,7 +19,7 @@ use super::archives::FEATURE;
 use super::backups::check_service;
 use crate::limits::{MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
 use crate::log_command::{AuditNote, Feature, LogCommand};
-use crate::records::archives::Archive;
+use crate::records::backups::archives::Archive;
 use crate::records::backups::{Backup, Backups};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
 use crate::state::State;

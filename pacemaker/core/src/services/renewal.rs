@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use common::application::InstanceTypeSpec;
+use common::application::image::Ability;
 use common::assignment::ServiceCredentials;
 use common::credentials::FORWARDED;
 use common::id::{ApplicationId, Generation, ServiceName, VersionNumber};
-use common::image::Ability;
 use common::job::{JobKind, StepName};
 use common::manifest::service::PROGRAM;
 use common::replication::fails_over;

@@ -11,7 +11,7 @@
 //! the primary's word for the current epoch, and the primary stops waiting only in a later one.
 
 mod decision;
-mod words;
+mod explain;
 
 use common::api::services::{EndedOrder, OrderView};
 use common::assignment::ServiceCredentials;

@@ -13,7 +13,7 @@ use common::protocol::ProtocolVersion;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use pacemaker_core::crons::CronPlanner;
-use pacemaker_core::sightings::Sightings;
+use pacemaker_core::node_reports::Sightings;
 use pacemaker_core::state::FormatError;
 use pacemaker_core::{State, plan};
 

@@ -23,7 +23,7 @@ use pacemaker_core::command::{
     StopVersion, SuspendCron, UndrainNode, WeighVersion,
 };
 use pacemaker_core::crons::CronPlanner;
-use pacemaker_core::sightings::{Sighting, Sightings};
+use pacemaker_core::node_reports::{Sighting, Sightings};
 use pacemaker_core::{State, plan};
 
 use crate::generators::{CLUSTER_HOSTNAME, Op, Shape, Target, node, package};

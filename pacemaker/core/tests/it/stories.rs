@@ -24,7 +24,6 @@ mod nodes;
 mod notifications;
 mod notified_endings;
 mod packages;
-mod people;
 mod placement;
 mod policies;
 mod reach;
@@ -39,6 +38,7 @@ mod spread;
 mod standby;
 mod switchovers;
 mod upgrades;
+mod users;
 mod weights;
 mod workers;
 

@@ -25,7 +25,7 @@ use pacemaker_core::command::{
     Act, AdoptProtocol, ApplyContext, Command, CommitPackage, Deploy, InitializeCluster, Outcome,
     RegisterNode, Rejection,
 };
-use pacemaker_core::sightings::{Sighting, Sightings};
+use pacemaker_core::node_reports::{Sighting, Sightings};
 use pacemaker_core::{Planner, State, plan};
 
 pub(crate) use self::crons::Crons;

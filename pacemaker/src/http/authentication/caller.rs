@@ -9,11 +9,11 @@ use http::StatusCode;
 use http::request::Parts;
 use pacemaker_client::tls::PeerIdentity;
 use pacemaker_core::State;
+use pacemaker_core::records::users::{Author, Scope};
 
+use crate::consensus::replica::Replica;
 use crate::http::authentication::user::User;
 use crate::http::error::{ApiResult, Failure};
-use crate::replica::Replica;
-use pacemaker_core::records::people::{Author, Scope};
 
 /// The sender of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]

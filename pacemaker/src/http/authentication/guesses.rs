@@ -14,7 +14,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use common::person::PersonName;
+use common::user::PersonName;
 use http::StatusCode;
 use http::header::RETRY_AFTER;
 

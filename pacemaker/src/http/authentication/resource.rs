@@ -2,8 +2,7 @@
 
 use common::id::WorkspaceStub;
 use pacemaker_core::State;
-
-use pacemaker_core::records::people::Scope;
+use pacemaker_core::records::users::Scope;
 
 /// What a request is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

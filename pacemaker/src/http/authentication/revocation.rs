@@ -1,5 +1,6 @@
 //! Ends requests in progress when the caller's rights end: a node is removed, or a token is revoked.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _};
@@ -7,10 +8,9 @@ use axum::response::{IntoResponse as _, Response};
 use futures_util::{StreamExt as _, stream};
 use tokio::time::MissedTickBehavior;
 
+use crate::consensus::replica::Replica;
 use crate::http::authentication::{Caller, caller, user};
 use crate::http::error::Failure;
-use crate::replica::Replica;
-use std::sync::Arc;
 
 /// How often rights are checked, so that requests end within a second.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);

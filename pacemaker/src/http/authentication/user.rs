@@ -12,10 +12,10 @@ use common::time::{Span, Timestamp};
 use http::StatusCode;
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::State;
-use pacemaker_core::people::Holder;
+use pacemaker_core::records::users::{Author, Scope};
+use pacemaker_core::users::Holder;
 
 use crate::http::error::Failure;
-use pacemaker_core::records::people::{Author, Scope};
 
 /// How precisely the last use of a token is recorded.
 const NOTED_EVERY: Span = Span::seconds(3600);

@@ -15,15 +15,15 @@ use pacemaker_core::State;
 use pacemaker_core::command::{
     Command, DrainForShutdown, DrainNode, ReadmitNode, RemoveNode, UndrainNode,
 };
-use pacemaker_core::sightings::Sightings;
+use pacemaker_core::node_reports::Sightings;
 
+use crate::consensus::membership::RemoveError;
 use crate::http::Api;
 use crate::http::cluster::member_removal;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::nodes::missing;
 use crate::http::protocol::protocol_of;
-use crate::membership::RemoveError;
 
 /// A node is silent after three missed reports.
 const SILENT: Span = Span(3 * REPORT_INTERVAL.0);

@@ -7,11 +7,11 @@ use common::credentials::{self, SEALED};
 use common::secret::{Hidden, MASK, Secret, names_a_secret, texts_to_mask};
 use serde_json::Value;
 
+use crate::auth::sealing::{OpenError, Sealer};
 use crate::http::authentication::Caller;
 use crate::http::error::{ApiResult, Failure};
 use crate::http::log_drains::SEALED_URL;
-use crate::one_off::SEALED_COMMAND;
-use crate::sealing::{OpenError, Sealer};
+use crate::nodes::one_off::SEALED_COMMAND;
 
 /// The environment of an instance or a build: variables, the names of those that are secret, and credentials.
 type Environment<'a> = (

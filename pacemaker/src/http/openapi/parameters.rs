@@ -12,7 +12,7 @@ use common::id::{
     ApplicationId, ApplicationName, ChannelId, HostPattern, InstanceId, JobId, LogDrainId, NodeId,
     PluginName, RunId, ServiceName, TokenId, VersionNumber, WorkspaceStub,
 };
-use common::person::PersonName;
+use common::user::PersonName;
 use schemars::SchemaGenerator;
 use serde_json::{Value, json};
 

@@ -7,8 +7,8 @@ use common::assignment::PackageReference;
 use common::digest::Digest;
 use http::{HeaderName, StatusCode};
 
-use crate::blobs::{FetchError, PushError, ReceiveError};
 use crate::http::error::Failure;
+use crate::storage::blobs::{FetchError, PushError, ReceiveError};
 
 /// A package that the cluster knows could not be fetched.
 pub(super) fn not_fetched(error: &io::Error, package: &PackageReference) -> Failure {

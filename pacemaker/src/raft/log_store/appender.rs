@@ -9,7 +9,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use super::journal::{Journal, WriteResult};
 use super::tail::Tail;
 use super::write::Write;
-use crate::peer::StoredLogId;
+use crate::consensus::peer::StoredLogId;
 use crate::raft::types;
 
 /// One frame in this many says what is committed. This only saves time at a restart, because the leader soon tells the

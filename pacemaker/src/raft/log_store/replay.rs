@@ -12,7 +12,7 @@ use super::locations::{EntryLocation, EntryLocations};
 use super::record::{self, Record, Summary, UnknownRecord};
 use super::segments::{Directory, FORMAT_VERSION, Segments};
 use super::tail::Tail;
-use crate::peer::{StoredLogId, StoredVote};
+use crate::consensus::peer::{StoredLogId, StoredVote};
 use crate::raft::types::{self, LogId, damaged};
 
 /// Why the log could not be opened.

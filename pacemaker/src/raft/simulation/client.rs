@@ -111,7 +111,7 @@ impl Client {
         let command = workspace(key);
         let answer = self
             .network
-            .call(CLIENTS, target, PATIENCE, move |running| {
+            .call((CLIENTS, target), PATIENCE, move |running| {
                 write(machine, running, command)
             })
             .await;
@@ -127,7 +127,7 @@ impl Client {
         let network = Arc::clone(&self.network);
         let answer = self
             .network
-            .call(CLIENTS, target, PATIENCE, move |running| {
+            .call((CLIENTS, target), PATIENCE, move |running| {
                 read(target, network, running)
             })
             .await;
@@ -199,7 +199,7 @@ async fn read(id: u64, network: Arc<Network>, running: Running) -> Seen {
                 return Seen::Unknown;
             };
             let asked = network
-                .call(id, leader, PATIENCE, |running| async move {
+                .call((id, leader), PATIENCE, |running| async move {
                     running.raft.get_read_log_id(ReadPolicy::ReadIndex).await
                 })
                 .await;

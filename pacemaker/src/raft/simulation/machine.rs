@@ -13,8 +13,9 @@ use openraft::storage::RaftLogStorage as _;
 use openraft::{RaftLogReader as _, SnapshotPolicy};
 use tokio::time::Instant;
 
-use crate::clock::Clock;
-use crate::metrics::Metrics;
+use crate::consensus::clock::Clock;
+use crate::consensus::replica::Replica;
+use crate::monitoring::metrics::Metrics;
 use crate::raft::log_store::{LogStore, SegmentLengths, Segments as _};
 use crate::raft::simulation::disk::{Disk, Stop};
 use crate::raft::simulation::network::{Connections, Network};
@@ -25,7 +26,6 @@ use crate::raft::simulation::witness::Witness;
 use crate::raft::snapshot_files::SnapshotFiles;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::TypeConfig;
-use crate::replica::Replica;
 
 /// The real openraft, with a state machine that is being watched.
 pub(crate) type Raft = openraft::Raft<TypeConfig, Watched>;

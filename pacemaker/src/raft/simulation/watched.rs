@@ -8,10 +8,10 @@ use openraft::OptionalSend;
 use openraft::alias::SnapshotOf;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 
+use crate::consensus::replica::Replica;
 use crate::raft::simulation::witness::Witness;
 use crate::raft::state_machine::{Builder, StateMachine};
 use crate::raft::types::{LogId, SnapshotBytes, SnapshotMeta, StoredMembership, TypeConfig};
-use crate::replica::Replica;
 
 /// Applies one entry at a time, and shows each to the witness.
 #[derive(Debug)]

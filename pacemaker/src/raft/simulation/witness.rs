@@ -13,8 +13,8 @@ use openraft::EntryPayload;
 use pacemaker_core::command::{Command, Once};
 use tokio::time::Instant;
 
+use crate::consensus::replica::Replica;
 use crate::raft::types::{Entry, LogId, Vote, detach, encode_entry};
-use crate::replica::Replica;
 
 /// How many entries to apply between two checks of the whole state. Each costs as much as a small snapshot.
 const STATE_EVERY: u64 = 16;

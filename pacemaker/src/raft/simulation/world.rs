@@ -8,6 +8,7 @@ use std::time::Duration;
 use common::time::Timestamp;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use pacemaker_core::command::{Command, InitializeCluster};
+use pacemaker_core::records::cluster::ClusterSettings;
 use tokio::task::JoinHandle;
 
 use crate::raft::simulation::client::{Client, Written, workspace, write};
@@ -19,7 +20,6 @@ use crate::raft::simulation::random::Random;
 use crate::raft::simulation::runtime::{pass, spawn};
 use crate::raft::simulation::witness::Witness;
 use crate::raft::types::MemberNode;
-use pacemaker_core::records::cluster::ClusterSettings;
 
 /// How many clients work at the same time.
 const CLIENT_COUNT: u64 = 3;
@@ -91,7 +91,7 @@ impl World {
         let members: BTreeMap<u64, MemberNode> = members.iter().map(|&id| (id, seat(id))).collect();
         let made = self
             .network
-            .call(CLIENTS, 1, HEALS_WITHIN, |running| async move {
+            .call((CLIENTS, 1), HEALS_WITHIN, |running| async move {
                 running.raft.initialize(members).await
             })
             .await;
@@ -222,7 +222,7 @@ impl World {
                     let command = command.clone();
                     let written = self
                         .network
-                        .call(CLIENTS, id, patience, move |running| {
+                        .call((CLIENTS, id), patience, move |running| {
                             write(machine, running, command)
                         })
                         .await;
@@ -254,7 +254,7 @@ impl World {
             .note(format_args!("{leader} hands over to {to}"));
         let asked = self
             .network
-            .call(CLIENTS, leader, PATIENCE, move |running| async move {
+            .call((CLIENTS, leader), PATIENCE, move |running| async move {
                 running.raft.trigger().transfer_leader(to).await
             })
             .await;
@@ -270,7 +270,7 @@ impl World {
                 let wanted: BTreeSet<u64> = voters.iter().copied().collect();
                 let done = self
                     .network
-                    .call(CLIENTS, leader, HEALS_WITHIN, move |running| {
+                    .call((CLIENTS, leader), HEALS_WITHIN, move |running| {
                         change(running.raft, wanted)
                     })
                     .await;

@@ -99,7 +99,7 @@ impl Server {
             HTTPS_PORT => format!("{scheme}://{host}"),
             port => format!("{scheme}://{host}:{port}"),
         };
-        crate::s3_endpoint::parse_endpoint(&endpoint).map_err(io::Error::other)?;
+        crate::storage::s3_endpoint::parse_endpoint(&endpoint).map_err(io::Error::other)?;
         let (cloud, region) = region(host);
         Ok(Self {
             endpoint,

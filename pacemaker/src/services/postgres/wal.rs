@@ -17,7 +17,7 @@ use common::digest::Digest;
 use common::time::Timestamp;
 use common::wal_archive::{FilePart, SLOT};
 use futures_util::{StreamExt as _, stream};
-use pacemaker_core::records::archives::LogHead;
+use pacemaker_core::records::backups::archives::LogHead;
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, Row};
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use common::api::people::{INVITE, InvitePerson};
 use common::api::sessions::{LOG_IN, LOG_OUT, LogInProof, LogInRequest};
 use common::api::tokens::CreateToken;
+use common::api::users::{INVITE, InvitePerson};
 use common::api::{
-    CreateWorkspace, DeployRequest, applications, cluster, domains, people, repositories, services,
-    settings, tokens,
+    CreateWorkspace, DeployRequest, applications, cluster, domains, repositories, services,
+    settings, tokens, users,
 };
 use common::digest::Digest;
 use common::id::{ApplicationId, WorkspaceStub};
@@ -101,7 +101,7 @@ impl Names {
                 json!({"name": "new", "hash": hash, "role": "viewer", "workspace": workspace}),
             ),
             (
-                people::SET_ROLE.path,
+                users::SET_ROLE.path,
                 json!({"person": "ada", "role": "viewer", "workspace": workspace}),
             ),
             (

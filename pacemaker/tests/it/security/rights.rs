@@ -7,8 +7,8 @@ use common::api::tokens::CreateToken;
 use common::api::{
     account, applications, backups, buckets, certificates, changes, cluster, cluster_backups,
     crons, dns, domains, git, imports, instances, jobs, log_drains, nodes, notifications, offers,
-    packages, people, recovery, registries, repositories, routes, rules, runs, runtimes, services,
-    sessions, settings, ssh_keys, standby, statistics, tokens, upgrades, why, workspaces,
+    packages, recovery, registries, repositories, routes, rules, runs, runtimes, services,
+    sessions, settings, ssh_keys, standby, statistics, tokens, upgrades, users, why, workspaces,
 };
 use common::digest::Digest;
 use common::id::{NodeId, WorkspaceStub};
@@ -232,13 +232,13 @@ pub(super) const RIGHTS: &[(&str, &str, Right)] = &[
     ("get", tokens::LIST.path, Anywhere(Viewer)),
     ("post", tokens::CREATE.path, PERSON_OR_PACEMAKER),
     ("delete", tokens::REVOKE.path, Anywhere(Viewer)),
-    ("get", people::LIST.path, User(Admin)),
-    ("post", people::INVITE.path, User(Admin)),
-    ("delete", people::REMOVE.path, User(Admin)),
-    ("put", people::SET_ROLE.path, User(Admin)),
-    ("get", people::GROUPS.path, User(Admin)),
-    ("get", people::PROVIDER.path, Everyone),
-    ("put", people::SET_PROVIDER.path, User(Admin)),
+    ("get", users::LIST.path, User(Admin)),
+    ("post", users::INVITE.path, User(Admin)),
+    ("delete", users::REMOVE.path, User(Admin)),
+    ("put", users::SET_ROLE.path, User(Admin)),
+    ("get", users::GROUPS.path, User(Admin)),
+    ("get", users::PROVIDER.path, Everyone),
+    ("put", users::SET_PROVIDER.path, User(Admin)),
     ("post", sessions::LOG_IN.path, Everyone),
     ("get", sessions::WHO.path, Known),
     ("delete", sessions::LOG_OUT.path, Known),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use common::api::standby::StandbyView;
-use heart::shim::BootTime;
+use heart::process::shim::BootTime;
 use integration::{NamespaceCluster, TestApp, eventually, lasts};
 use serde_json::json;
 use testing::{need, require};

@@ -17,7 +17,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::timeline::{EVENTS_SHOWN, timeline};
-use super::{ApplicationPage, trouble, watch};
+use super::{ApplicationPage, alerts, watch};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
 use crate::graph::{Line, graph, has_request_count, is_measured};
@@ -91,7 +91,7 @@ async fn show(visitor: Visitor, id: ApplicationId, asked: OverviewQuery) -> Page
     );
     let (shown, jobs) = (shown?, jobs?);
     let (trouble, timeline) = tokio::join!(
-        Box::pin(trouble::boxes(&visitor, &shown, &jobs)),
+        Box::pin(alerts::boxes(&visitor, &shown, &jobs)),
         Box::pin(timeline(&visitor, &shown, &jobs)),
     );
     let has_run = |version: &VersionView| {

@@ -18,7 +18,7 @@ use crate::labels::{Tone, state, time};
 use crate::page::{FormResponse, Page, ask, folded, form, go, page};
 use crate::pages::connect::{follow, newest, reason};
 use crate::pages::entry::no_randomness;
-use crate::pages::people::wrong;
+use crate::pages::users::wrong;
 use crate::{Console, session};
 
 pub(super) fn routes() -> Router<Arc<Console>> {

@@ -6,8 +6,8 @@ use common::application::InstanceTypeSpec;
 use common::id::{Generation, NodeId};
 
 use super::{Candidate, Candidates, NodeLoad, PlacementRequest, Request, SuitableNodes, Zone};
+use crate::node_reports::Sightings;
 use crate::nodes::suits;
-use crate::sightings::Sightings;
 use crate::state::State;
 
 /// Kinds of requests to remember: more than the combinations of runtimes, tags and zones that are in use at a time.

@@ -8,8 +8,8 @@ use common::node::Role;
 use common::size::ByteSize;
 
 use super::{Model, TypeGroup};
+use crate::node_reports::Sightings;
 use crate::nodes::data_in_words;
-use crate::sightings::Sightings;
 use crate::state::State;
 
 impl State {

@@ -1,7 +1,7 @@
 //! The only step of a one-off command.
 
 use super::{StepContext, StepLogic};
-use crate::sightings::Sightings;
+use crate::node_reports::Sightings;
 
 /// The command runs on a node, which reports its end.
 pub(crate) struct Run;

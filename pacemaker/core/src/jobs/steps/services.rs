@@ -3,8 +3,8 @@
 use common::protocol::ProtocolVersion;
 
 use super::{StepContext, StepLogic};
+use crate::node_reports::Sightings;
 use crate::records::applications::VersionTarget;
-use crate::sightings::Sightings;
 use crate::transition::Transition;
 
 /// Waits until the services of a version exist as its manifest describes them.

@@ -7,8 +7,8 @@ use common::job::waiting_for_builds;
 use super::{StepContext, StepLogic};
 use crate::instances::{Level, stands};
 use crate::jobs::build::builds_ahead;
+use crate::node_reports::Sightings;
 use crate::records::applications::{VersionGoal, VersionTarget};
-use crate::sightings::Sightings;
 use crate::transition::Transition;
 
 /// Runs the prepare commands on a builder.

@@ -6,9 +6,9 @@ use common::instance::InstanceGoal;
 
 use super::{StepContext, StepLogic};
 use crate::instances::{has_no_process, is_silent};
+use crate::node_reports::Sightings;
 use crate::records::applications::{VersionGoal, VersionTarget};
 use crate::records::instances::Instance;
-use crate::sightings::Sightings;
 use crate::state::State;
 use crate::transition::Transition;
 

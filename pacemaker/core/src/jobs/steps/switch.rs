@@ -12,9 +12,9 @@ use common::time::Timestamp;
 
 use super::{StepContext, StepLogic};
 use crate::instances::{Level, stands};
+use crate::node_reports::Sightings;
 use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, SwitchPhase, VersionTarget};
-use crate::sightings::Sightings;
 use crate::state::State;
 use crate::transition::Transition;
 

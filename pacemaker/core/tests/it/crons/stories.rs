@@ -2,10 +2,10 @@
 
 mod added;
 mod by_hand;
+mod concurrency;
 mod leaders;
 mod lost;
 mod overlap;
 mod retries;
-mod room;
 mod slots;
 mod versions;

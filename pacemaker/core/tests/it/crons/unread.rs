@@ -1,7 +1,7 @@
 //! Crons whose times only another release can read: they are kept, never due, and that is said.
 
 use common::cron::{Schedule, Zone};
-use pacemaker_core::sightings::Sightings;
+use pacemaker_core::node_reports::Sightings;
 
 use super::world::{CronWorld, HOUR, cron, with_crons};
 

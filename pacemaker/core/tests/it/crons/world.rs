@@ -17,7 +17,7 @@ use pacemaker_core::command::{
     SuspendCron,
 };
 use pacemaker_core::crons::CronPlanner;
-use pacemaker_core::sightings::Sightings;
+use pacemaker_core::node_reports::Sightings;
 use pacemaker_core::{State, plan};
 
 use crate::generators::{CLUSTER_HOSTNAME, instance_type, node, package, version_spec};

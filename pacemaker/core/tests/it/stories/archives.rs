@@ -6,7 +6,7 @@ use common::manifest::service::POSTGRES;
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{Command, NoteArchive, NoteRecovery, OrderRecovery, RejectionCode};
 use pacemaker_core::limits::{ARCHIVE_FILES_MAX, RECOVERY_WINDOW};
-use pacemaker_core::records::archives::{Archive, Chain, LogHead};
+use pacemaker_core::records::backups::archives::{Archive, Chain, LogHead};
 use pacemaker_core::records::backups::{Backup, BackupLocation};
 use pacemaker_core::services::{ArchiveEvent, ArchiveGoal, BackupTask};
 

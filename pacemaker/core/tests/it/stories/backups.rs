@@ -14,8 +14,8 @@ use pacemaker_core::services::{BackupTask, CleanupKind};
 
 use crate::world::World;
 use pacemaker_core::records::backups::BackupLocation;
-use pacemaker_core::records::people::Author;
 use pacemaker_core::records::services::ServiceReference;
+use pacemaker_core::records::users::Author;
 
 use super::files::{deploy, deploy_spec, with_files};
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use common::application::VersionSpec;
+use common::application::keep::KeptPath;
 use common::assignment::service_credentials;
 use common::id::{ApplicationId, JobId, NodeId, VersionNumber};
 use common::job::JobState;
-use common::keep::KeptPath;
 use pacemaker_core::command::{AbortJob, Command, KeepPaths, RecordServices, Rollback};
 
 use super::settings::with_release;

@@ -8,8 +8,8 @@ use pacemaker_core::command::{AddChannel, Command, NoteIncidents};
 use pacemaker_core::limits::OUTBOX_MAX;
 use pacemaker_core::notifications::Traffic;
 use pacemaker_core::records::notifications::Subscription;
-use pacemaker_core::records::people::Scope;
 use pacemaker_core::records::settings::Sealed;
+use pacemaker_core::records::users::Scope;
 
 use crate::world::{Behaviour, World};
 

@@ -7,9 +7,9 @@ use common::repository::Fetched;
 use pacemaker_core::command::{Command, ConnectRepository, NoteFetch};
 use pacemaker_core::limits::{FETCHES_KEPT, JOBS_PER_APPLICATION_MAX};
 use pacemaker_core::notifications::Traffic;
-use pacemaker_core::records::people::Scope;
 use pacemaker_core::records::repositories::{BRANCH, Repository};
 use pacemaker_core::records::settings::Sealed;
+use pacemaker_core::records::users::Scope;
 use pacemaker_core::services::BackupTask;
 
 use super::notifications::{fail_to_deploy, note, subscribe, titles};

@@ -14,7 +14,7 @@ use pacemaker_core::limits::PACKAGE_GRACE;
 use crate::generators::package;
 use crate::machine::Machine;
 use crate::world::World;
-use pacemaker_core::records::people::{Author, Scope};
+use pacemaker_core::records::users::{Author, Scope};
 
 use super::hello;
 

@@ -1,0 +1,249 @@
+//! Imports a dump by letting the database's own client execute it. With PostgreSQL, this is one transaction.
+
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::thread::{self, JoinHandle};
+
+use common::api::backups::TestDepth;
+
+use super::Database;
+use crate::dump::mysql::{self, FOREIGN_STRING, Mysql};
+use crate::dump::postgres::{self, Postgres};
+use crate::dump::{self, CopyError, Rules, SchemaOnly};
+use crate::error::ToolError;
+use crate::failed;
+use crate::failure::ClientFailure;
+use crate::input::{self, DumpFile};
+
+/// Converts an archive of `pg_dump` into SQL.
+const UNPACK: &[&str] = &[
+    "pg_restore",
+    "--no-owner",
+    "--no-privileges",
+    "--clean",
+    "--if-exists",
+    "--file=-",
+];
+/// Removes everything before a backup is restored.
+const EMPTY_POSTGRES: &str =
+    "DROP OWNED BY CURRENT_USER CASCADE; CREATE SCHEMA IF NOT EXISTS public";
+/// A query that returns statements which do the same. Triggers are dropped with their tables.
+const EMPTY_MYSQL: &str = "SELECT 'SET FOREIGN_KEY_CHECKS = 0, lock_wait_timeout = 60;' UNION ALL \
+    SELECT CONCAT('DROP ', IF(table_type IN ('VIEW', 'SEQUENCE'), table_type, 'TABLE'), ' IF EXISTS `', REPLACE(table_name, '`', '``'), '`;') \
+    FROM information_schema.tables WHERE table_schema = DATABASE() UNION ALL \
+    SELECT CONCAT('DROP ', routine_type, ' IF EXISTS `', REPLACE(routine_name, '`', '``'), '`;') \
+    FROM information_schema.routines WHERE routine_schema = DATABASE() UNION ALL \
+    SELECT CONCAT('DROP EVENT IF EXISTS `', REPLACE(event_name, '`', '``'), '`;') \
+    FROM information_schema.events WHERE event_schema = DATABASE()";
+/// The beginning of lines in which MySQL's client adds details about a statement.
+const REMARKS: [&str; 3] = ["Error (Code ", "Note (Code ", "Warning (Code "];
+
+/// Adds the data from standard input to the database.
+pub(crate) fn import(database: &Database) -> Result<(), ToolError> {
+    load(database, "", TestDepth::Full)
+}
+
+/// Replaces everything in the database with the data from standard input.
+pub(crate) fn restore(database: &Database) -> Result<(), ToolError> {
+    match database.protocol {
+        _ if !database.is_live => load(database, "", TestDepth::Full),
+        "mysql" => load(
+            database,
+            &database.ask(EMPTY_MYSQL)?.replace('\n', " "),
+            TestDepth::Full,
+        ),
+        _ => load(database, EMPTY_POSTGRES, TestDepth::Full),
+    }
+}
+
+/// Executes the SQL from standard input, after these statements.
+pub(crate) fn load(database: &Database, first: &str, depth: TestDepth) -> Result<(), ToolError> {
+    let protocol = database.protocol;
+    let input = input::open(io::stdin(), protocol).map_err(|error| refused(error.to_string()))?;
+    let sql = match input {
+        DumpFile::Sql(sql) => sql,
+        DumpFile::Archive(archive) => Box::new(unpack(database, archive)?),
+    };
+    let mut program = database.command(database.kind.client.import);
+    if protocol == "mysql" {
+        let rules = Mysql::new(&database.ask(mysql::FACTS)?);
+        let client = Client {
+            database,
+            program,
+            first,
+            last: "",
+            depth,
+        };
+        return client.run(rules, sql);
+    }
+    let rules = Postgres::new(&database.ask(postgres::FACTS)?);
+    // As arguments, these statements do not change the line numbers of the dump.
+    let begin = format!("{}{first}", postgres::BEGIN_IMPORT);
+    let begin = [&begin, postgres::FUNCTIONS].map(|statements| format!("--command={statements}"));
+    program.args(begin).arg("--file=-");
+    let client = Client {
+        database,
+        program,
+        first: "",
+        last: postgres::END_IMPORT,
+        depth,
+    };
+    client.run(rules, sql)
+}
+
+/// A database's own client, and the statements that it executes before and after the dump.
+struct Client<'a> {
+    database: &'a Database,
+    program: Command,
+    first: &'a str,
+    last: &'a str,
+    depth: TestDepth,
+}
+
+impl Client<'_> {
+    fn run(mut self, mut rules: impl Rules, sql: impl Read) -> Result<(), ToolError> {
+        let program = self.program.stdin(Stdio::piped());
+        let program = program.stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = self.database.spawn(program)?;
+        let pipes = (child.stdin.take(), child.stdout.take(), child.stderr.take());
+        let (Some(input), Some(output), Some(errors)) = pipes else {
+            return Err(failed("the client has no input or output"));
+        };
+        let output = thread::spawn(move || hand_on(BufReader::new(output)));
+        let errors = thread::spawn(move || ClientFailure::read(BufReader::new(errors), tell));
+
+        let mut input = BufWriter::new(input);
+        let copied = self.copy(sql, &mut rules, &mut input);
+        if let Err(CopyError::Refused(_)) = copied {
+            // At the end of its input, the client would execute an incomplete last statement.
+            child.kill().map_err(|error| broken(&error))?;
+        }
+        drop(input);
+        let status = child.wait().map_err(|error| broken(&error))?;
+        let (remark, failure) = (joined(output)?, joined(errors)?);
+
+        if let Err(CopyError::Refused(why)) = copied {
+            return Err(refused(why));
+        }
+        if status.success() && copied.is_ok() && remark.is_none() {
+            rules.notes().iter().for_each(|note| tell(note));
+            return Ok(());
+        }
+        let why = remark.unwrap_or_else(|| failure.to_string());
+        Err(refused(match (rules.explain(&why), why.as_str()) {
+            (Some(cause), _) => format!("{cause}\n{why}"),
+            (None, "") => format!("the database's client ended with {status}"),
+            (None, _) => why,
+        }))
+    }
+
+    fn copy(
+        &self,
+        sql: impl Read,
+        rules: &mut impl Rules,
+        input: &mut impl Write,
+    ) -> Result<(), CopyError> {
+        input.write_all(self.first.as_bytes())?;
+        match self.depth {
+            TestDepth::Schema => dump::copy(sql, &mut SchemaOnly(rules), input)?,
+            TestDepth::Full => dump::copy(sql, rules, input)?,
+        }
+        input.write_all(self.last.as_bytes())?;
+        Ok(input.flush()?)
+    }
+}
+
+/// Copies the results of queries to standard output, without warnings. Returns the first warning about a string that
+/// the server changed.
+fn hand_on(mut from: impl BufRead) -> io::Result<Option<String>> {
+    let mut output = io::stdout().lock();
+    let mut line = Vec::new();
+    while from.read_until(b'\n', &mut line)? > 0 {
+        let is_remark = REMARKS
+            .iter()
+            .any(|begin| line.starts_with(begin.as_bytes()));
+        let text = String::from_utf8_lossy(&line);
+        if is_remark && text.contains(FOREIGN_STRING) {
+            return Ok(Some(text.trim_end().to_owned()));
+        }
+        if !is_remark {
+            output.write_all(&line)?;
+        }
+        line.clear();
+    }
+    output.flush()?;
+    Ok(None)
+}
+
+fn joined<T>(thread: JoinHandle<io::Result<T>>) -> Result<T, ToolError> {
+    let result = thread.join();
+    result
+        .map_err(|_| failed("a thread panicked"))?
+        .map_err(|error| broken(&error))
+}
+
+/// Prints a message for the user, although nothing failed.
+fn tell(note: &str) {
+    // A closed standard error does not stop an import.
+    writeln!(io::stderr(), "note: {note}").ok();
+}
+
+fn refused(why: impl Into<String>) -> ToolError {
+    ToolError::new("import the dump", why)
+}
+
+fn broken(error: &io::Error) -> ToolError {
+    refused(format!(
+        "lost the connection to the database's client: {error}"
+    ))
+}
+
+/// Starts `pg_restore`, which converts an archive while that is read.
+fn unpack(
+    database: &Database,
+    mut archive: impl Read + Send + 'static,
+) -> Result<UnpackedArchive, ToolError> {
+    let mut program = database.command(UNPACK);
+    program
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut program = database.spawn(&mut program)?;
+    let pipes = program
+        .stdin
+        .take()
+        .zip(program.stdout.take())
+        .zip(program.stderr.take());
+    let ((mut pipe, sql), errors) =
+        pipes.ok_or_else(|| failed("pg_restore has no input or output"))?;
+    // If the archive is incomplete, the program reports what is missing.
+    thread::spawn(move || io::copy(&mut archive, &mut pipe));
+    let errors = thread::spawn(move || ClientFailure::read(BufReader::new(errors), tell));
+    Ok(UnpackedArchive {
+        program,
+        sql,
+        errors: Some(errors),
+    })
+}
+
+/// The SQL that `pg_restore` writes.
+struct UnpackedArchive {
+    program: Child,
+    sql: ChildStdout,
+    errors: Option<JoinHandle<io::Result<ClientFailure>>>,
+}
+
+impl Read for UnpackedArchive {
+    /// If `pg_restore` failed, this fails at the end, because part of the SQL is missing.
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.sql.read(buffer)?;
+        if count == 0 && !buffer.is_empty() && !self.program.wait()?.success() {
+            let said = self
+                .errors
+                .take()
+                .and_then(|errors| errors.join().ok()?.ok());
+            return Err(io::Error::other(said.unwrap_or_default().to_string()));
+        }
+        Ok(count)
+    }
+}

@@ -1,0 +1,56 @@
+//! Tests a backup of a database: restores it into an empty one, and counts what that then contains.
+
+use std::io::{self, Write as _};
+
+use common::api::backups::TestDepth;
+
+use super::{Database, import};
+use crate::error::ToolError;
+use crate::failed;
+
+/// The tables whose rows one query counts. The query is an argument of a program, which may have 128 KiB.
+const TABLES_AT_ONCE: usize = 200;
+
+/// Restores standard input, and prints the contents.
+pub(crate) fn restore(database: &Database, depth: TestDepth) -> Result<(), ToolError> {
+    if database.is_live {
+        return Err(failed("a test needs an empty database: give `--database`"));
+    }
+    import::load(database, "", depth)?;
+    let tables = database.ask(database.kind.client.tables)?;
+    let tables: Vec<&str> = tables.lines().collect();
+    let mut counts = vec![(tables.len() as u64, "table")];
+    if depth == TestDepth::Full {
+        let rows = tables
+            .chunks(TABLES_AT_ONCE)
+            .map(|some| rows(database, some));
+        counts.push((rows.sum::<Result<u64, ToolError>>()?, "row"));
+    }
+    print_contents(&counts)
+}
+
+fn rows(database: &Database, tables: &[&str]) -> Result<u64, ToolError> {
+    let counts = tables
+        .iter()
+        .map(|table| format!("(SELECT count(*) FROM {table})"));
+    let sum = database.ask(&format!(
+        "SELECT {}",
+        counts.collect::<Vec<_>>().join(" + ")
+    ))?;
+    let sum = sum.trim();
+    sum.parse().map_err(|_| {
+        failed(format!(
+            "could not count the rows: the server answered `{sum}`"
+        ))
+    })
+}
+
+/// Prints the line that the leader records: `12 tables, 1 row`.
+pub(crate) fn print_contents(counts: &[(u64, &str)]) -> Result<(), ToolError> {
+    let words = counts.iter().map(|(count, noun)| {
+        let plural = if *count == 1 { "" } else { "s" };
+        format!("{count} {noun}{plural}")
+    });
+    writeln!(io::stdout(), "{}", words.collect::<Vec<_>>().join(", "))
+        .map_err(|error| failed(format!("could not print the contents: {error}")))
+}

@@ -1,0 +1,357 @@
+//! The command line: the list of all verbs, and what each of them runs.
+//!
+//! The arguments of a verb are in its own file. Secrets are never arguments, because every user of the machine can read
+//! those.
+
+mod help;
+mod inference;
+pub(crate) mod other_platforms;
+#[cfg(test)]
+mod tests;
+mod variable;
+
+use std::ffi::OsString;
+
+use clap::parser::ValueSource;
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+
+use crate::commands::{
+    agent, audit, cert, cluster, completions, console, cron, delete, deploy, dev, domain, env, git,
+    init, job, keep, log_drain, login, logs, machine, man_pages, new, node, notify, offer, open,
+    promote, publish, registry, release, repository, restart, rollback, route, rules, run, runtime,
+    scale, service, status, token, top, up, usage, user, validate, what_if, why, workspace,
+};
+use crate::connection::access::GlobalArguments;
+use crate::connection::{Connection, access};
+use crate::error::CommandError;
+use crate::terminal::output::Output;
+
+pub(crate) use inference::IncompleteLine;
+
+/// Output and exit codes, explained once in `pm --help`.
+const AFTER_HELP: &str = "\
+In a project's directory, you can leave out the name of its application. `pm COMMAND --help` explains a command,
+and `pm completions SHELL` prints a completion script.
+
+Results go to stdout, progress to stderr. With --format json, stdout has one JSON value (`pm dev` and `pm logs`
+print several, see their help), no progress is shown, and an error is one JSON object on stderr.
+Exit codes: 0 done, 1 failed, 2 wrong usage, 3 `pm cluster status` found problems, 130 interrupted while
+following work that continues in the cluster.";
+
+/// Paasmaker: deploy and run applications on your own machines.
+#[derive(Debug, Parser)]
+#[command(name = "pm", version = ::agent::VERSION, after_help = AFTER_HELP, propagate_version = false)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    pub(crate) global: GlobalArguments,
+    #[command(subcommand)]
+    pub(crate) verb: Verb,
+}
+
+impl Arguments {
+    /// The verbs as the help shows them.
+    fn definition() -> clap::Command {
+        help::arrange(Self::command())
+    }
+
+    /// Parses the command line and the environment variables.
+    pub(crate) fn read(words: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
+        let words: Vec<OsString> = words.into_iter().collect();
+        let error = match Self::parse_exactly(&words) {
+            Err(error) if error.use_stderr() => error,
+            parsed => return parsed,
+        };
+        let texts: Option<Vec<&str>> = words.iter().map(|word| word.to_str()).collect();
+        let texts = texts.unwrap_or_default();
+        if let Some(advice) = other_platforms::advice(&texts) {
+            return Err(clap::Error::raw(
+                error.kind(),
+                format!("pm has no such command, but {advice}\n"),
+            ));
+        }
+        // Our own verb says best what is missing.
+        let is_foreign = error.kind() == clap::error::ErrorKind::InvalidSubcommand;
+        let mut result = Err(error);
+        for reading in other_platforms::readings(&texts) {
+            match Self::parse_exactly(&reading.into_iter().map(OsString::from).collect::<Vec<_>>())
+            {
+                Ok(arguments) => return Ok(arguments),
+                Err(error) if is_foreign => result = Err(error),
+                Err(_) => {}
+            }
+        }
+        result
+    }
+
+    fn parse_exactly(words: &[OsString]) -> Result<Self, clap::Error> {
+        let mut command = variable::without_empty(Self::definition());
+        command
+            .try_get_matches_from_mut(words)
+            .and_then(|matches| {
+                // A group has the global options too, so it can be parsed in place of the whole line.
+                let group = matches.subcommand().filter(|(group, inner)| {
+                    help::is_grouped(group, inner.subcommand_name().unwrap_or_default())
+                });
+                let mut arguments =
+                    Self::from_arg_matches(group.map_or(&matches, |(_, inner)| inner))?;
+                let is_about_machines = matches!(
+                    arguments.verb,
+                    Verb::Cluster(_) | Verb::Node(_) | Verb::Logout
+                );
+                arguments.global.is_workspace_open = !is_about_machines
+                    && matches.value_source("workspace") == Some(ValueSource::DefaultValue);
+                Ok(arguments)
+            })
+            .map_err(|error| variable::name_source(error, &command, words).format(&mut command))
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Verb {
+    /// Run a development cluster on this machine, in the foreground.
+    Dev(dev::DevArguments),
+    /// Install a cluster on servers over SSH, or on this one, and log in to it.
+    Up(up::UpArguments),
+    /// Run this machine as a node of a cluster, in the foreground.
+    ///
+    /// Let a supervisor such as systemd keep it running.
+    Agent(Box<agent::AgentArguments>),
+    /// Log in to a cluster, and use it from now on.
+    Login(login::LoginArguments),
+    /// Log out of the cluster, and forget it.
+    Logout,
+    /// Create a project from a template.
+    New(new::NewArguments),
+    /// Write a manifest.yml for a project, based on its files.
+    Init(init::InitArguments),
+    /// Check a manifest without contacting a cluster.
+    Validate(validate::ValidateArguments),
+    /// Deploy a directory, archive, repository or image as a new release.
+    Deploy(deploy::DeployArguments),
+    /// Show one application, or all applications of the workspace.
+    Status(status::StatusArguments),
+    /// Show how busy applications or nodes are, until you press `q` or Ctrl-C.
+    Top(top::TopArguments),
+    /// Show the CPU time, memory and disk space that applications have used in a month.
+    Usage(usage::UsageArguments),
+    /// Run a one-off command in a new instance of the current release.
+    Run(run::RunArguments),
+    /// Run a command inside a running instance.
+    Exec(run::ExecArguments),
+    /// Manage an application's environment variables and secrets.
+    #[command(subcommand)]
+    Env(env::EnvVerb),
+    /// List an application's releases, and start, stop or promote them.
+    #[command(subcommand, alias = "version")]
+    Release(release::ReleaseVerb),
+    /// Open an application in the browser.
+    Open(open::OpenArguments),
+    /// Go back to an earlier release: its code and its settings.
+    Rollback(rollback::RollbackArguments),
+    /// Replace the processes of the current release, without losing a request.
+    Restart(restart::RestartArguments),
+    /// Make uploads and other files persist across releases.
+    ///
+    /// Files that the running instance has written there are carried over.
+    Keep(keep::KeepArguments),
+    /// Set up deployment with `git push`.
+    #[command(subcommand, hide = true)]
+    Git(git::GitVerb),
+    /// Databases and directories: create, back up, restore, open a shell.
+    #[command(subcommand)]
+    Service(service::ServiceVerb),
+    /// Manage the services that manifests can ask for.
+    #[command(subcommand)]
+    Offer(offer::OfferVerb),
+    /// Manage an application's domains, and certificates for https.
+    #[command(subcommand)]
+    Domain(domain::DomainVerb),
+    /// Put a password, a login or a list of addresses in front of an application.
+    #[command(subcommand)]
+    Access(rules::access::AccessVerb),
+    /// Show visitors a maintenance page, or hold their requests.
+    #[command(subcommand)]
+    Maintenance(rules::maintenance::MaintenanceVerb),
+    /// Manage the pages that visitors get for errors of the router.
+    #[command(subcommand)]
+    ErrorPage(rules::error_page::ErrorPageVerb),
+    /// Manage the certificates for https.
+    #[command(subcommand)]
+    Cert(cert::CertVerb),
+    /// Deploy with `git push`, or from a repository on every push.
+    #[command(subcommand)]
+    Repository(repository::RepositoryVerb),
+    /// Manage the logins for private images.
+    #[command(subcommand)]
+    Registry(registry::RegistryVerb),
+    /// Deploy what runs in this workspace to another one, without building it again.
+    #[command(hide = true)]
+    Promote(promote::PromoteArguments),
+    /// Take an application to another workspace, with its settings, data and domains.
+    Publish(publish::PublishArguments),
+    /// Delete an application with all its releases.
+    ///
+    /// Requests in progress are answered first.
+    Delete(delete::DeleteArguments),
+    /// Change the number of instances of the current release.
+    Scale(scale::ScaleArguments),
+    /// Show an application's logs.
+    Logs(logs::LogsArguments),
+    /// Send an application's logs to a syslog server or an HTTP endpoint.
+    #[command(subcommand)]
+    LogDrain(log_drain::LogDrainVerb),
+    /// List, follow and abort deployments and other jobs.
+    #[command(subcommand)]
+    Job(job::JobVerb),
+    /// Run commands and requests on a schedule.
+    #[command(subcommand)]
+    Cron(cron::CronVerb),
+    /// Passwords for sites, maintenance and error pages; the routing table.
+    #[command(subcommand)]
+    Route(route::RouteVerb),
+    /// Show which runtimes applications can use.
+    #[command(subcommand)]
+    Runtime(runtime::RuntimeVerb),
+    /// Print the URL of the web console, and open it in the browser.
+    Console,
+    /// Explain the state of an application, instance or job.
+    Why(why::WhyArguments),
+    /// Get a message when something goes wrong: by email, or in a chat.
+    #[command(subcommand)]
+    Notify(notify::NotifyVerb),
+    /// Manage users, roles and tokens, and read the audit log.
+    #[command(subcommand)]
+    User(user::UserVerb),
+    /// Manage tokens for programs.
+    #[command(subcommand)]
+    Token(token::TokenVerb),
+    /// Show who changed what, newest first.
+    Audit(audit::AuditArguments),
+    /// Manage workspaces, with their variables, limits, usage and registry logins.
+    #[command(subcommand)]
+    Workspace(workspace::WorkspaceVerb),
+    /// Show, extend, upgrade and back up the cluster; its backup bucket and runtimes.
+    #[command(subcommand)]
+    Cluster(cluster::ClusterVerb),
+    /// Show the consequences of an event, such as losing a machine, without changing anything.
+    #[command(subcommand)]
+    WhatIf(what_if::WhatIfVerb),
+    /// List, show, drain and remove the nodes of the cluster.
+    #[command(subcommand)]
+    Node(node::NodeVerb),
+    /// Print a completion script for a shell.
+    #[command(hide = true)]
+    Completions(completions::CompletionsArguments),
+    /// Write a manual page for each verb, for packages.
+    #[command(hide = true)]
+    ManPages(man_pages::ManPagesArguments),
+    /// Carry out a step of `pm up` or `pm cluster upgrade` on this machine.
+    #[command(hide = true)]
+    Machine,
+}
+
+/// Runs a verb.
+#[expect(clippy::too_many_lines, reason = "a table with one entry per verb")]
+pub(crate) fn run(Arguments { global, verb }: Arguments) -> Result<(), CommandError> {
+    let global = &global;
+    let output = Output::new(global.format);
+    match verb {
+        Verb::Dev(verb) => dev::run(&verb, global),
+        Verb::Up(verb) => wait(up::run(&verb, global)),
+        Verb::Machine => wait(machine::run(global)),
+        Verb::Agent(verb) => agent::run(*verb, output),
+        Verb::Login(verb) => wait(login::run(&verb, global)),
+        Verb::Logout => connected(global, &(), async |cluster, ()| login::end(cluster).await),
+        Verb::Init(verb) => init::run(&verb, output),
+        Verb::New(verb) => new::run(&verb, output),
+        Verb::Validate(verb) => validate::run(&verb, output),
+        Verb::Deploy(verb) => wait(deploy::run(&verb, global)),
+        Verb::Status(verb) => connected(global, &verb, status::run),
+        Verb::Top(verb) => connected(global, &verb, top::run),
+        Verb::Run(verb) => connected(global, &verb, run::run),
+        Verb::Exec(verb) => connected(global, &verb, run::exec),
+        Verb::Env(verb) => connected(global, &verb, env::run),
+        Verb::Release(verb) => connected(global, &verb, release::run),
+        Verb::Open(verb) => connected(global, &verb, open::run),
+        Verb::Rollback(verb) => connected(global, &verb, rollback::run),
+        Verb::Restart(verb) => connected(global, &verb, restart::run),
+        Verb::Keep(verb) => connected(global, &verb, keep::run),
+        Verb::Git(verb) => wait(git::run(&verb, global)),
+        Verb::Service(service::ServiceVerb::Client(verb)) => Ok(service_tools::run(&verb)?),
+        Verb::Service(service::ServiceVerb::ForcePrimary(verb)) => {
+            service::force_primary(&verb, output)
+        }
+        Verb::Service(verb) => connected(global, &verb, service::run),
+        Verb::Offer(verb) => connected(global, &verb, offer::run),
+        Verb::Domain(verb) => connected(global, &verb, domain::run),
+        Verb::Access(verb) => connected(global, &verb, rules::access::run),
+        Verb::Maintenance(verb) => connected(global, &verb, rules::maintenance::run),
+        Verb::ErrorPage(verb) => connected(global, &verb, rules::error_page::run),
+        Verb::Cert(verb) => connected(global, &verb, cert::run),
+        Verb::Repository(repository::RepositoryVerb::Remote(verb)) => {
+            wait(git::run(&git::GitVerb::Remote(verb), global))
+        }
+        Verb::Repository(verb) => connected(global, &verb, repository::run),
+        Verb::Registry(verb) => connected(global, &verb, registry::run),
+        Verb::Promote(verb) => wait(promote::run(&verb, global)),
+        Verb::Publish(verb) => wait(publish::run(&verb, global)),
+        Verb::Usage(verb) => connected(global, &verb, usage::run),
+        Verb::Delete(verb) => connected(global, &verb, delete::run),
+        Verb::Scale(verb) => connected(global, &verb, scale::run),
+        Verb::Logs(verb) => connected(global, &verb, logs::run),
+        Verb::LogDrain(verb) => connected(global, &verb, log_drain::run),
+        Verb::Job(verb) => connected(global, &verb, job::run),
+        Verb::Cron(verb) => connected(global, &verb, cron::run),
+        Verb::Route(verb) => connected(global, &verb, route::run),
+        Verb::Runtime(verb) => connected(global, &verb, runtime::run),
+        Verb::Console => connected(global, &(), async |cluster, ()| console::run(cluster).await),
+        Verb::Why(verb) => connected(global, &verb, why::run),
+        Verb::Notify(verb) => connected(global, &verb, notify::run),
+        Verb::User(verb) => connected(global, &verb, user::run),
+        Verb::Token(verb) => match verb.data_dir() {
+            Some(path) => {
+                wait(async { token::run(&Connection::of_node(path, global)?, &verb).await })
+            }
+            None => connected(global, &verb, token::run),
+        },
+        Verb::Audit(verb) => connected(global, &verb, audit::run),
+        Verb::Workspace(verb) => connected(global, &verb, workspace::run),
+        Verb::Cluster(cluster::ClusterVerb::Init(verb)) => cluster::init::run(&verb, output),
+        Verb::Cluster(cluster::ClusterVerb::Recover(verb)) => {
+            wait(cluster::recover::run(&verb, output))
+        }
+        Verb::Cluster(cluster::ClusterVerb::Upgrade(verb)) => {
+            connected(global, &verb, up::upgrade::run)
+        }
+        Verb::Cluster(verb) => connected(global, &verb, cluster::run),
+        Verb::WhatIf(verb) => connected(global, &verb, what_if::run),
+        Verb::Node(verb) => connected(global, &verb, node::run),
+        Verb::Completions(verb) => completions::run(&verb, Arguments::definition(), output),
+        Verb::ManPages(verb) => man_pages::run(&verb, Arguments::definition()),
+    }
+}
+
+/// Runs a verb that talks to the cluster. After a success, the login learns the URLs of all pacemakers.
+pub(crate) fn connected<T>(
+    global: &GlobalArguments,
+    arguments: &T,
+    verb: impl AsyncFnOnce(&Connection, &T) -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
+    wait(async {
+        let connection = Connection::to_workspace(global).await?;
+        let done = verb(&connection, arguments).await;
+        if done.as_ref().err().is_none_or(|error| error.is_told) {
+            access::refresh(&connection.client, &connection.url).await;
+        }
+        done
+    })
+}
+
+/// Runs a verb on one thread, which is enough to wait for the cluster.
+fn wait<T>(verb: impl Future<Output = Result<T, CommandError>>) -> Result<T, CommandError> {
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| CommandError::file("start the runtime", &error))?
+        .block_on(verb)
+}

@@ -1,0 +1,144 @@
+//! Completes a command line with the application of the project in the current directory.
+//!
+//! Only a line that cannot be parsed is completed, so this never changes the meaning of a valid one.
+
+use std::ffi::OsString;
+
+use clap::Command;
+use clap::error::ErrorKind;
+
+use super::{Arguments, help, other_platforms, wait};
+use crate::connection::Connection;
+use crate::error::CommandError;
+use crate::projects::current;
+use crate::terminal::output::Output;
+use crate::terminal::progress::Progress;
+use crate::terminal::suggestion::typed;
+
+/// A command line that is valid once an application is inserted after its verb.
+pub(crate) struct IncompleteLine {
+    words: Vec<String>,
+    /// The index after the verb.
+    gap: usize,
+    /// The index of the first positional argument.
+    first: Option<usize>,
+}
+
+impl IncompleteLine {
+    /// None if an application would not make the line valid.
+    pub(crate) fn new(words: &[OsString]) -> Option<Self> {
+        let words: Vec<&str> = words
+            .iter()
+            .map(|word| word.to_str())
+            .collect::<Option<_>>()?;
+        let literal = words.iter().map(ToString::to_string).collect();
+        let mut root = Arguments::definition();
+        root.build();
+        let lines = std::iter::once(literal).chain(other_platforms::readings(&words));
+        lines
+            .filter_map(|words| Self::find_gap(&root, words))
+            .find(|line| line.with("any").is_some())
+    }
+
+    fn find_gap(mut verb: &Command, words: Vec<String>) -> Option<Self> {
+        let (mut gap, mut first) = (0, None);
+        let mut rest = words.iter().enumerate().skip(1);
+        while let Some((index, word)) = rest.next().filter(|(_, word)| *word != "--") {
+            if takes_value(verb, word) {
+                rest.next();
+            } else if let Some(inner) = verb.find_subcommand(word) {
+                (verb, gap) = (inner, index + 1);
+            } else if !word.starts_with('-') {
+                first.get_or_insert(index);
+            }
+        }
+        help::is_application(verb.get_positionals().next()?).then_some(Self { words, gap, first })
+    }
+
+    fn words_with<'a>(&'a self, application: &'a str) -> Vec<&'a str> {
+        let mut words: Vec<&str> = self.words.iter().map(String::as_str).collect();
+        words.insert(self.gap, application);
+        words
+    }
+
+    pub(super) fn with(&self, application: &str) -> Option<Arguments> {
+        Arguments::read(self.words_with(application).into_iter().map(OsString::from)).ok()
+    }
+
+    /// The completed line, after saying which application it is for. None outside of a project.
+    pub(crate) fn complete(&self) -> Result<Option<Arguments>, CommandError> {
+        Ok(self.application()?.and_then(|name| {
+            let arguments = self.with(&name)?;
+            let progress = Progress::new(Output::new(arguments.global.format));
+            progress.line(&format!("using `{name}`, the application of this project"));
+            Some(arguments)
+        }))
+    }
+
+    /// The error if the line could not be completed. The parser takes `A=1` for a misspelled name.
+    pub(crate) fn explain(&self, error: clap::Error) -> clap::Error {
+        if self
+            .first
+            .is_some_and(|first| !self.words[first].contains('='))
+        {
+            return error;
+        }
+        let verb = self.words[1..self.gap].join(" ");
+        let message = format!(
+            "the application is missing: write `pm {verb} <APPLICATION>`, or run this in the directory of its project\n"
+        );
+        clap::Error::raw(ErrorKind::MissingRequiredArgument, message)
+    }
+
+    /// Advice for a valid line whose first argument was taken for an application that does not exist.
+    pub(crate) fn advice(&self) -> Option<String> {
+        let name = self.application().ok()??;
+        let words = self.words_with(&name);
+        // The remaining arguments may contain secrets.
+        let (shown, rest) = words[1..].split_at(self.first? + 1);
+        let shown: Vec<String> = shown.iter().map(|word| typed(word)).collect();
+        let (shown, rest) = (shown.join(" "), if rest.is_empty() { "" } else { " …" });
+        Some(format!(
+            "to use this project's application, name it first: `pm {shown}{rest}`"
+        ))
+    }
+
+    fn application(&self) -> Result<Option<String>, CommandError> {
+        let (Some(arguments), Ok(directory)) = (self.with("any"), std::env::current_dir()) else {
+            return Ok(None);
+        };
+        let listed = wait(async {
+            let connection = Connection::to_workspace(&arguments.global).await?;
+            let all = connection
+                .client
+                .applications(Some(&connection.workspace), None);
+            all.await
+                .map_err(connection.failed("list the applications"))
+        });
+        let Some(name) = current::application(&directory, listed.as_deref().unwrap_or_default())?
+        else {
+            return Ok(None);
+        };
+        // In `pm env unset blog`, the variable is missing, not the application.
+        let is_named = |name: &str| {
+            self.first
+                .is_some_and(|first| self.words[first].eq_ignore_ascii_case(name))
+        };
+        let has_application = listed?.iter().any(|view| is_named(&view.name)) || is_named(&name);
+        Ok((!has_application).then_some(name))
+    }
+}
+
+/// True if `word` is a flag of this verb whose value is the next word.
+fn takes_value(verb: &Command, word: &str) -> bool {
+    let flags = verb.get_arguments();
+    flags
+        .filter(|flag| flag.get_action().takes_values())
+        .any(|flag| {
+            flag.get_long()
+                .is_some_and(|long| word == format!("--{long}"))
+                || flag
+                    .get_short()
+                    .is_some_and(|short| word == format!("-{short}"))
+        })
+}

@@ -1,0 +1,182 @@
+//! Understands commands as users of other platforms type them.
+//!
+//! Only a command line that `pm` cannot parse gets here, so none of this can change the meaning of a valid one.
+
+/// The beginnings of foreign commands, and ours. None of them deletes anything without confirmation.
+const VERBS: [(&str, &str); 21] = [
+    ("ps", "status"),
+    ("apps", "status"),
+    ("ls", "status"),
+    ("list", "status"),
+    ("info", "status"),
+    ("describe", "status"),
+    ("destroy", "delete"),
+    ("rm", "delete"),
+    ("apps:destroy", "delete"),
+    ("config", "env list"),
+    ("config:set", "env set"),
+    ("config:unset", "env unset"),
+    ("ps:scale", "scale"),
+    ("ps:restart", "restart"),
+    ("releases", "release list"),
+    ("domains", "domain list"),
+    ("maintenance:on", "maintenance on"),
+    ("maintenance:off", "maintenance off"),
+    ("env delete", "env unset"),
+    ("job log", "job follow"),
+    ("log", "logs"),
+];
+
+/// The beginnings of foreign commands without an equivalent, and what to type instead.
+const ADVICE: [(&str, &str); 4] = [
+    ("stop", "`pm scale APP web=0` stops the instances of a type"),
+    (
+        "start",
+        "`pm scale APP web=1` starts the instances of a type",
+    ),
+    (
+        "env get",
+        "`pm env list APP` shows the variables, except for secrets",
+    ),
+    ("exec -it", "`pm run APP -- bash` opens a shell"),
+];
+
+/// Flags that may be meant for `pm` even after a remote command. Passing them on would run it somewhere else.
+const TARGETS: [&str; 5] = ["--workspace", "--url", "--app", "--type", "--detach"];
+
+/// The command lines that `words` may stand for, the most likely first. The first word is the program.
+pub(crate) fn readings(words: &[&str]) -> Vec<Vec<String>> {
+    let owned = |words: Vec<&str>| words.into_iter().map(str::to_owned).collect();
+    let [program, typed @ ..] = words else {
+        return Vec::new();
+    };
+    // The words of a remote command stay as they are.
+    if matches!(typed, ["run" | "exec", ..]) && !typed.contains(&"--") {
+        let starts = (3..words.len()).filter(|start| {
+            !words[*start].starts_with('-')
+                && !words[*start..]
+                    .iter()
+                    .any(|word| TARGETS.iter().any(|flag| word.starts_with(flag)))
+        });
+        return starts
+            .map(|start| owned([&words[..start], &["--"], &words[start..]].concat()))
+            .collect();
+    }
+    let (typed, remote) = typed.split_at(
+        typed
+            .iter()
+            .position(|word| *word == "--")
+            .unwrap_or(typed.len()),
+    );
+    let renamed = VERBS
+        .iter()
+        .find_map(|(theirs, ours)| Some((*ours, after(typed, theirs)?)));
+    let verb: Vec<&str> = renamed
+        .map(|(ours, _)| ours.split(' ').collect())
+        .unwrap_or_default();
+    let mut line = [
+        verb,
+        with_our_flags(renamed.map_or(typed, |(_, rest)| rest)),
+    ]
+    .concat();
+
+    let first = if ["env", "release", "domain", "maintenance"].contains(line.first().unwrap_or(&""))
+    {
+        2
+    } else {
+        1
+    };
+    let flag = line.iter().position(|word| ["-a", "--app"].contains(word));
+    let application = match flag.filter(|flag| flag + 1 < line.len()) {
+        Some(flag) => {
+            line.remove(flag);
+            Some(flag)
+        }
+        // `scale web=2 shop`
+        None if line.first() == Some(&"scale") => line
+            .iter()
+            .skip(1)
+            .position(|word| !word.contains('='))
+            .map(|index| index + 1),
+        None => None,
+    };
+    if let Some(words) = application
+        .and_then(|index| line.get_mut(first..=index))
+        .filter(|words| !words.is_empty())
+    {
+        words.rotate_right(1);
+    }
+    vec![owned([vec![*program], line, remote.to_vec()].concat())]
+}
+
+/// The replacement for a command that `pm` does not have.
+pub(crate) fn advice(words: &[&str]) -> Option<&'static str> {
+    let mut known = ADVICE
+        .iter()
+        .filter(|(theirs, _)| after(words.get(1..).unwrap_or_default(), theirs).is_some());
+    known.next().map(|(_, advice)| *advice)
+}
+
+/// The rest of the words, if they have this beginning.
+fn after<'a>(words: &'a [&'a str], beginning: &str) -> Option<&'a [&'a str]> {
+    let (first, rest) = words.split_at_checked(beginning.split(' ').count())?;
+    (first.join(" ") == beginning).then_some(rest)
+}
+
+fn with_our_flags<'a>(words: &[&'a str]) -> Vec<&'a str> {
+    let next = words.iter().skip(1).map(Some).chain([None]);
+    let ours = words.iter().zip(next).map(|(word, next)| match *word {
+        "--json" => "--format=json",
+        "-o" | "--output" => "--format",
+        "-w" => "--workspace",
+        "--tail" if next.is_some_and(|next| next.parse::<u32>().is_ok()) => "--lines",
+        "--tail" => "--follow",
+        word => word,
+    });
+    ours.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::command_line::Arguments;
+
+    fn parsed(line: &str) -> Result<String, String> {
+        let arguments = Arguments::read(format!("pm {line}").split(' ').map(Into::into));
+        arguments
+            .map(|arguments| format!("{arguments:?}"))
+            .map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn commands_of_other_platforms_do_what_users_mean() {
+        for (typed, meant) in [
+            ("ps", "status"),
+            ("ps -a shop --json", "status shop --format json"),
+            ("config:set A=1 B=2 --app shop", "env set shop A=1 B=2"),
+            ("config shop -w test", "env list shop --workspace test"),
+            ("destroy shop", "delete shop"),
+            ("logs --tail 100 shop", "logs shop -n 100"),
+            ("logs --tail -a shop", "logs shop --follow"),
+            ("scale web=2 jobs=1 shop", "scale shop web=2 jobs=1"),
+            ("run shop ls -w --json", "run shop -- ls -w --json"),
+            ("run -a shop -- curl -o f", "run shop -- curl -o f"),
+            ("run shop --type jobs ls", "run shop --type jobs -- ls"),
+        ] {
+            assert_eq!(parsed(typed).unwrap(), parsed(meant).unwrap(), "{typed}");
+        }
+    }
+
+    #[test]
+    fn other_commands_name_ours_or_keep_their_error() {
+        for (typed, said) in [
+            ("stop shop", "pm scale APP web=0"),
+            ("config", "pm env list"),
+            ("logs shop --nonsense", "--nonsense"),
+            ("status -a", "-a"),
+            ("run shop rake --workspace test", "rake"),
+        ] {
+            let error = parsed(typed).unwrap_err();
+            assert!(error.contains(said), "{typed}: {error}");
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! `pm user audit`: who changed what.
+
+use agent::now;
+use clap::Args;
+use common::api::changes::{ChangeFilter, ChangeView, LIST};
+use common::id::ApplicationName;
+
+use crate::connection::Connection;
+use crate::error::CommandError;
+use crate::terminal::output::{ago, table};
+use crate::terminal::value::{self, Time};
+
+/// Arguments of `pm user audit`.
+#[derive(Debug, Args)]
+pub(crate) struct AuditArguments {
+    /// Only changes that concern this application.
+    application: Option<ApplicationName>,
+    /// Show all changes of this period, such as 7d.
+    #[arg(long, value_name = "TIME", conflicts_with = "limit")]
+    since: Option<Time>,
+    /// Show at most this many.
+    #[arg(short = 'n', long, value_name = "N", default_value_t = 20, value_parser = value::count)]
+    limit: u32,
+}
+
+/// The most changes in one request.
+const PAGE: u64 = 500;
+
+/// Lists the changes that people and programs have made.
+pub(crate) async fn run(
+    connection: &Connection,
+    arguments: &AuditArguments,
+) -> Result<(), CommandError> {
+    let application = connection
+        .application_id(arguments.application.as_ref())
+        .await?;
+    let mut filter = ChangeFilter {
+        application,
+        limit: Some(u64::from(arguments.limit)),
+        before: None,
+    };
+    let mut changes: Vec<ChangeView> = Vec::new();
+    if let Some(time) = arguments.since {
+        filter.limit = Some(PAGE);
+        let now = now();
+        let is_wanted = |change: &ChangeView| now.since(change.at) <= time.0;
+        loop {
+            let page = ask(connection, &filter).await?;
+            filter.before = page.last().map(|change| change.id);
+            let is_last = page.len() < 500 || !page.last().is_some_and(is_wanted);
+            changes.extend(page.into_iter().filter(is_wanted));
+            if is_last {
+                break;
+            }
+        }
+    } else {
+        changes = ask(connection, &filter).await?;
+    }
+    connection.output.result(&changes, |changes| {
+        let head = ["WHEN", "WHO", "FROM", "APPLICATION", "CHANGE"];
+        table(&head, changes.iter().map(row))
+    })
+}
+
+async fn ask(
+    connection: &Connection,
+    filter: &ChangeFilter,
+) -> Result<Vec<ChangeView>, CommandError> {
+    let asked = connection.client.get(&LIST, (), filter).await;
+    asked.map_err(connection.failed(LIST.action))
+}
+
+fn row(change: &ChangeView) -> Vec<String> {
+    let address = change.address.map(|address| address.to_string());
+    let place = match (&change.workspace, &change.application) {
+        (Some(workspace), Some(application)) => format!("{workspace}/{application}"),
+        (Some(workspace), None) => workspace.to_string(),
+        (None, _) => "-".to_owned(),
+    };
+    vec![
+        ago(change.at),
+        change.by.clone(),
+        address.unwrap_or_else(|| "-".to_owned()),
+        place,
+        change.text.clone(),
+    ]
+}

@@ -1,0 +1,172 @@
+//! `pm cluster`: creates a cluster, lets machines join it, and shows its state.
+
+pub(crate) mod backup;
+mod disk;
+pub(crate) mod hostname;
+pub(crate) mod init;
+pub(crate) mod rebalance;
+pub(crate) mod recover;
+mod status;
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, ValueHint};
+use common::api::JoinTokenCreated;
+use common::api::cluster::REMOVE_MEMBER;
+use common::id::NodeId;
+use common::node::Role;
+use common::time::Timestamp;
+use serde::Serialize;
+
+use super::service::store;
+use crate::connection::{Connection, idempotency_key};
+use crate::error::CommandError;
+use crate::terminal::output::{in_future, word};
+use crate::terminal::value::{self, NodeArgument, Time};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClusterVerb {
+    /// Create a cluster with this machine as its first node, and log in to it.
+    Init(Box<init::InitArguments>),
+    /// Show the state of the pacemakers, and any problems.
+    Status,
+    /// Show what takes disk space, by machine and application.
+    Disk,
+    /// Spread the instances evenly over the machines, one at a time and without losing a request.
+    Rebalance(rebalance::RebalanceArguments),
+    /// Print a join token, and the command to run on the new machine.
+    Token(TokenArguments),
+    /// Take a pacemaker out of the Raft group for good.
+    ///
+    /// The node keeps its other roles until `pm node remove`.
+    Remove {
+        /// The pacemaker's node number or name.
+        #[arg(value_parser = value::node)]
+        node: NodeArgument,
+    },
+    /// Show or change the domain that generated hostnames end with.
+    Hostname(hostname::HostnameArguments),
+    /// Upgrade every machine to the version of this `pm`, over SSH and without losing a request.
+    Upgrade(UpgradeArguments),
+    /// Back up the running cluster to a file or to the bucket, for `pm up --restore`.
+    Backup(backup::BackupArguments),
+    /// Choose where backups are kept: on the pacemakers, or in an S3 bucket.
+    ///
+    /// The bucket's secret key is asked for.
+    Bucket(store::StoreArguments),
+    /// Let this machine's pacemaker continue alone, after the majority is lost for good.
+    Recover(recover::RecoverArguments),
+}
+
+/// Arguments of `pm cluster upgrade`.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+Machines are upgraded one at a time, the leader last. After each, everything that was healthy must be healthy again;
+otherwise, the upgrade stops and says how to go back. Running it again continues where it stopped.")]
+pub(crate) struct UpgradeArguments {
+    /// The `ssh` destinations of the machines. By default, as `pm up` did, or else root@ADDRESS.
+    #[arg(value_name = "USER@HOST")]
+    pub(crate) machines: Vec<String>,
+    /// A configuration file for `ssh`, instead of ~/.ssh/config.
+    #[arg(long, env = "PM_SSH_CONFIG", value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    pub(crate) ssh_config: Option<PathBuf>,
+    /// The longest wait for a healthy cluster after each machine.
+    #[arg(long, value_name = "TIME", default_value = "2m")]
+    pub(crate) timeout: Time,
+}
+
+/// Arguments of `pm cluster token`.
+#[derive(Debug, Args)]
+pub(crate) struct TokenArguments {
+    /// The roles that the token grants.
+    #[arg(long, value_name = "ROLES", value_delimiter = ',', value_parser = value::role, default_value = "heart,router")]
+    roles: Vec<Role>,
+    /// How long the token is valid, at most 7d.
+    #[arg(long, value_name = "TIME", default_value = "1h")]
+    ttl: Time,
+}
+
+/// A join token and how to use it.
+#[derive(Clone, Serialize)]
+pub(crate) struct JoinCommand {
+    /// For `pm agent --join`.
+    pub(crate) token: String,
+    /// When it expires.
+    pub(crate) expires: Timestamp,
+    /// The command for the new machine.
+    pub(crate) join_command: String,
+}
+
+impl JoinCommand {
+    /// The command for a token that grants these roles.
+    pub(crate) fn new(token: String, expires: Timestamp, roles: &[Role]) -> Self {
+        let roles: Vec<String> = roles.iter().map(word).collect();
+        Self {
+            join_command: format!("pm agent --roles {} --join {token}", roles.join(",")),
+            token,
+            expires,
+        }
+    }
+}
+
+/// Runs the verbs that need a running cluster.
+pub(crate) async fn run(connection: &Connection, verb: &ClusterVerb) -> Result<(), CommandError> {
+    match verb {
+        ClusterVerb::Init(_) | ClusterVerb::Recover(_) | ClusterVerb::Upgrade(_) => {
+            unreachable!("it is dispatched with the other verbs that work on machines")
+        }
+        ClusterVerb::Hostname(arguments) => hostname::run(connection, arguments).await,
+        ClusterVerb::Backup(arguments) => backup::run(connection, arguments).await,
+        ClusterVerb::Bucket(arguments) => store::run(connection, arguments).await,
+        ClusterVerb::Status => status::run(connection).await,
+        ClusterVerb::Disk => disk::run(connection).await,
+        ClusterVerb::Rebalance(arguments) => rebalance::run(connection, arguments).await,
+        ClusterVerb::Token(arguments) => token(connection, arguments).await,
+        ClusterVerb::Remove { node } => remove(connection, connection.node(node).await?).await,
+    }
+}
+
+async fn token(connection: &Connection, arguments: &TokenArguments) -> Result<(), CommandError> {
+    let JoinTokenCreated { token, expires } = connection
+        .client
+        .create_join_token(
+            arguments.roles.iter().copied(),
+            arguments.ttl.0,
+            &idempotency_key()?,
+        )
+        .await
+        .map_err(connection.failed("create a join token"))?;
+    let command = JoinCommand::new(token, expires, &arguments.roles);
+    connection.output.result(&command, |command| {
+        connection.progress.line(&format!(
+            "Run this on the new machine. The token works once, and {}:",
+            in_future(command.expires)
+        ));
+        format!("{}\n", command.join_command)
+    })
+}
+
+async fn remove(connection: &Connection, node: NodeId) -> Result<(), CommandError> {
+    connection
+        .change(
+            &REMOVE_MEMBER,
+            node,
+            &(),
+            &format!("take pacemaker {node} out of the group"),
+        )
+        .await
+        .map_err(|error| {
+            if error.code == "member_not_found" {
+                error.next("`pm cluster status` shows the pacemakers of the group")
+            } else {
+                error
+            }
+        })?;
+    connection
+        .output
+        .result(&serde_json::json!({ "removed": node }), |_| {
+            format!(
+                "Node {node} has left the group of pacemakers. Once the machine is drained or down, `pm node remove {node}` removes it from the cluster."
+            )
+        })
+}

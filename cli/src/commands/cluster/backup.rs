@@ -1,0 +1,218 @@
+//! `pm cluster backup`: backs up the running cluster to a file or to the bucket.
+
+mod services;
+
+use std::fs::File;
+use std::io::{self, BufReader, IsTerminal as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::time::Duration;
+
+use clap::{ArgGroup, Args, ValueHint};
+use common::api::cluster_backups::{
+    ClusterBackupRequest, ClusterBackupsView, DOWNLOAD, END_SCHEDULE, LIST, ORDER,
+};
+use common::size::ByteSize;
+use common::time::Span;
+use futures_util::StreamExt as _;
+use pacemaker::ClusterBackup;
+use serde_json::json;
+
+use crate::commands::login::Secrets;
+use crate::commands::service::write_out;
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+use crate::terminal::output::{ago, table};
+use crate::terminal::value::{self, STANDARD_STREAM, Time};
+
+/// Arguments of `pm cluster backup`.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("what").required(true), after_long_help = "\
+  pm cluster backup cluster.tar   writes a file, which contains the key to all secrets
+  pm cluster backup --every 1d    makes one in the bucket of `pm cluster bucket`, now and every day
+  pm cluster backup --every off   ends the schedule
+Backups in the bucket are locked with a passphrase, which is asked for the first time.")]
+pub(crate) struct BackupArguments {
+    /// The file to write; `-` is standard output.
+    #[arg(group = "what", value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    file: Option<PathBuf>,
+    /// Make one backup in the bucket.
+    #[arg(long, group = "what")]
+    bucket: bool,
+    /// Make backups in the bucket at this interval, beginning now; or `off`.
+    #[arg(long, group = "what", value_name = "TIME", value_parser = interval)]
+    every: Option<Span>,
+    /// List the backups in the bucket.
+    #[arg(long, group = "what")]
+    list: bool,
+    /// Choose another passphrase, for this backup and later ones.
+    #[arg(long, conflicts_with_all = ["file", "list"])]
+    new_passphrase: bool,
+    /// Do not back up the services first, but rely on their last backups.
+    #[arg(long, conflicts_with = "list")]
+    skip_services: bool,
+}
+
+const DOING: &str = "back up the cluster";
+/// The interval that means no schedule.
+const OFF: Span = Span(0);
+/// The time between two questions about a backup in progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+impl BackupArguments {
+    /// True if the backup goes to a file on this machine.
+    pub(crate) fn writes_a_file(&self) -> bool {
+        self.file
+            .as_ref()
+            .is_some_and(|file| file != Path::new(STANDARD_STREAM))
+    }
+}
+
+fn interval(text: &str) -> Result<Span, String> {
+    match text {
+        "off" | "0" => Ok(OFF),
+        text => text.parse().map(|Time(span)| span),
+    }
+}
+
+pub(super) async fn run(
+    connection: &Connection,
+    arguments: &BackupArguments,
+) -> Result<(), CommandError> {
+    let client = &connection.client;
+    match &arguments.file {
+        Some(file) if arguments.writes_a_file() => {
+            return download(connection, arguments, file).await;
+        }
+        Some(_) if io::stdout().is_terminal() => {
+            let why = "the data would fill the terminal: redirect it to a file with `>`";
+            return Err(CommandError::new(code::USAGE, DOING, why));
+        }
+        Some(_) => {
+            services::prepare(connection, arguments).await?;
+            let content = client.stream(&DOWNLOAD, (), None).await;
+            return write_out(
+                connection,
+                content.map_err(connection.failed(DOING))?,
+                DOING,
+            )
+            .await;
+        }
+        None if arguments.list => {}
+        None if arguments.every == Some(OFF) => {
+            connection
+                .change(&END_SCHEDULE, (), &(), END_SCHEDULE.action)
+                .await?;
+        }
+        None => order(connection, arguments).await?,
+    }
+    connection.output.result(&view(connection).await?, in_words)
+}
+
+/// Replaces a file only with a backup that is complete and checked.
+async fn download(
+    connection: &Connection,
+    arguments: &BackupArguments,
+    path: &Path,
+) -> Result<(), CommandError> {
+    let doing = format!("back up the cluster to {}", path.display());
+    let failed = |error: io::Error| CommandError::file(&doing, &error);
+    let directory = path.parent().filter(|parent| *parent != Path::new(""));
+    let directory = directory.unwrap_or_else(|| Path::new("."));
+    if path.exists() && !path.is_file() {
+        return Err(CommandError::new(
+            code::FILE,
+            doing,
+            "it is not a regular file",
+        ));
+    }
+    let mut partial = tempfile::NamedTempFile::new_in(directory).map_err(failed)?;
+    let lacks = services::prepare(connection, arguments).await?;
+    let pieces = connection.client.stream(&DOWNLOAD, (), None).await;
+    let mut pieces = pin!(pieces.map_err(connection.failed(&doing))?);
+    while let Some(piece) = pieces.next().await {
+        partial
+            .write_all(&piece.map_err(connection.failed(&doing))?)
+            .map_err(failed)?;
+    }
+    let backup = read(partial.path(), &doing)?;
+    let size = partial.as_file().metadata().map_err(failed)?.len();
+    partial.as_file().sync_all().map_err(failed)?;
+    partial.persist(path).map_err(|error| failed(error.error))?;
+    host::sync_directory(directory).map_err(failed)?;
+    let result = json!({ "file": path, "size": size, "lacks": lacks, "missing_packages": backup.missing_packages() });
+    connection.output.result(&result, |_| {
+        format!(
+            "Wrote and checked {} ({}). Keep it private: it has the key to all secrets.\n{}",
+            path.display(),
+            ByteSize(size),
+            missing_packages(&backup).unwrap_or_default()
+        )
+    })
+}
+
+/// Reads and checks a backup.
+pub(crate) fn read(path: &Path, doing: &str) -> Result<ClusterBackup, CommandError> {
+    let file = File::open(path).map_err(|error| CommandError::file(doing, &error))?;
+    let backup = ClusterBackup::read(BufReader::new(file), None);
+    backup.map_err(|error| CommandError::new(code::FILE, doing, host::error_chain(&error)))
+}
+
+/// A notice about the packages that a backup lacks.
+pub(crate) fn missing_packages(backup: &ClusterBackup) -> Option<String> {
+    let count = Some(backup.missing_packages()).filter(|count| *count > 0)?;
+    Some(format!(
+        "notice: the backup lacks {count} of the packages, because no pacemaker had them. Deploy or back up their applications again."
+    ))
+}
+
+/// Orders a backup into the bucket, and waits for it.
+async fn order(connection: &Connection, arguments: &BackupArguments) -> Result<(), CommandError> {
+    let is_asked = arguments.new_passphrase || !view(connection).await?.has_passphrase;
+    let ask = || {
+        connection.progress.line("Choose a passphrase, and keep it outside the cluster: a restore is impossible without it.");
+        Secrets::new(DOING).choose("Passphrase")
+    };
+    let request = ClusterBackupRequest {
+        passphrase: is_asked.then(ask).transpose()?,
+        every: arguments.every,
+    };
+    services::prepare(connection, arguments).await?;
+    connection.change(&ORDER, (), &request, DOING).await?;
+    connection.progress.spin("uploading the backup …");
+    let mut polls = tokio::time::interval(POLL_INTERVAL);
+    loop {
+        polls.tick().await;
+        let view = view(connection).await?;
+        if !view.is_ordered {
+            connection.progress.clear();
+            return view.failure.map_or(Ok(()), |why| {
+                Err(CommandError::new(code::FAILED, DOING, why))
+            });
+        }
+    }
+}
+
+async fn view(connection: &Connection) -> Result<ClusterBackupsView, CommandError> {
+    connection.get(&LIST, (), LIST.action).await
+}
+
+fn in_words(view: &ClusterBackupsView) -> String {
+    let rows = view
+        .backups
+        .iter()
+        .map(|one| vec![ago(one.at), ByteSize(one.size).to_string(), one.url.clone()]);
+    let schedule = view.every.map_or_else(
+        || "No backups are scheduled.".to_owned(),
+        |every| format!("A backup is made every {}.", every.rounded()),
+    );
+    let failure = view
+        .failure
+        .as_ref()
+        .map(|why| format!(" The last one failed: {why}"));
+    format!(
+        "{}{schedule}{}",
+        table(&["MADE", "SIZE", "OBJECT"], rows),
+        failure.unwrap_or_default()
+    )
+}

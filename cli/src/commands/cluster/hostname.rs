@@ -1,0 +1,74 @@
+//! `pm cluster hostname`: shows or changes the domain that generated hostnames end with.
+
+use clap::Args;
+use common::api::ClusterView;
+use common::api::cluster::{FORGET_HOSTNAME, SET_HOSTNAME};
+use common::id::HostPattern;
+use serde_json::json;
+
+use crate::connection::Connection;
+use crate::error::CommandError;
+use crate::terminal::value;
+
+/// Arguments of `pm cluster hostname`.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+First point the wildcard DNS record of the new hostname, such as *.apps.example.com, to the routers. The names under
+the previous one keep working until you forget it.")]
+pub(crate) struct HostnameArguments {
+    /// The new hostname [default: show the present one].
+    #[arg(value_parser = value::hostname)]
+    hostname: Option<HostPattern>,
+    /// Stop serving the names under this former hostname.
+    #[arg(long, value_name = "HOSTNAME", value_parser = value::hostname, conflicts_with = "hostname")]
+    forget: Option<HostPattern>,
+}
+
+pub(super) async fn run(
+    connection: &Connection,
+    arguments: &HostnameArguments,
+) -> Result<(), CommandError> {
+    if let Some(hostname) = &arguments.hostname {
+        set(connection, hostname).await?;
+    }
+    if let Some(former) = &arguments.forget {
+        connection
+            .change(
+                &FORGET_HOSTNAME,
+                former.clone(),
+                &(),
+                &format!("forget the hostname `{former}`"),
+            )
+            .await?;
+    }
+    let view = connection.client.cluster().await;
+    let ClusterView {
+        hostname,
+        former_hostnames,
+        ..
+    } = view.map_err(connection.failed("read the cluster's hostname"))?;
+    let result = json!({ "hostname": hostname, "former_hostnames": former_hostnames });
+    connection.output.result(&result, |_| {
+        let former = former_hostnames.iter().map(|former| {
+            format!(
+                "Names under {former} still work, until `pm cluster hostname --forget {former}`.\n"
+            )
+        });
+        format!("{hostname}\n{}", former.collect::<String>())
+    })
+}
+
+/// Changes the cluster's hostname.
+pub(crate) async fn set(
+    connection: &Connection,
+    hostname: &HostPattern,
+) -> Result<(), CommandError> {
+    connection
+        .change(
+            &SET_HOSTNAME,
+            hostname.clone(),
+            &(),
+            &format!("change the cluster's hostname to `{hostname}`"),
+        )
+        .await
+}

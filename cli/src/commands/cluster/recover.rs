@@ -1,0 +1,165 @@
+//! `pm cluster recover`: lets the pacemaker of this machine continue alone after the majority is lost.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use agent::{NodeDirectory, NodeSettings, now};
+use clap::{Args, ValueHint};
+use common::time::Timestamp;
+use pacemaker::{LostMember, Survivor};
+use serde::Serialize;
+use tokio::net::TcpStream;
+
+use crate::configuration;
+use crate::configuration::flags::ConfigurationArguments;
+use crate::error::{CommandError, code};
+use crate::terminal::output::{Output, ago};
+use crate::terminal::{confirm, value};
+
+/// Arguments of `pm cluster recover`.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+Run this on the machine itself, while its agent is stopped. What only the lost pacemakers knew is gone: the last
+changes, or everything since the backup if the data directory is one. Applications keep running in the meantime;
+afterwards, routers and hearts follow this pacemaker. If more than one pacemaker is left, stop all of them, and
+recover the one with the newest entry: the highest term, and within it the highest number. The others join again,
+with new data directories.")]
+pub(crate) struct RecoverArguments {
+    #[command(flatten)]
+    configuration: ConfigurationArguments,
+    /// The data directory of this machine [default: /var/lib/paasmaker].
+    #[arg(long, env = "PM_DATA_DIR", value_name = "DIR", value_parser = value::path(), value_hint = ValueHint::DirPath)]
+    data_dir: Option<PathBuf>,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    yes: bool,
+}
+
+const DOING: &str = "let this pacemaker continue alone";
+/// How long to wait for a connection to another pacemaker.
+const ANSWER_PATIENCE: Duration = Duration::from_secs(1);
+
+/// The result that is printed.
+#[derive(Serialize)]
+struct RecoverOutput {
+    /// This machine's node.
+    node: u64,
+    /// When the last change that it knows was made.
+    as_of: Timestamp,
+    /// The term of the last entry in its log.
+    term: u64,
+    /// The index of that entry.
+    entry: u64,
+    /// The pacemakers that are removed from the group.
+    lost: Vec<LostPacemaker>,
+}
+
+/// A lost pacemaker.
+#[derive(Serialize)]
+struct LostPacemaker {
+    /// Its number.
+    node: u64,
+    /// Its last address.
+    address: String,
+}
+
+impl From<LostMember> for LostPacemaker {
+    fn from(member: LostMember) -> Self {
+        Self {
+            node: member.node,
+            address: member.address,
+        }
+    }
+}
+
+/// Checks that the others are lost, asks for confirmation, and recovers.
+pub(crate) async fn run(arguments: &RecoverArguments, output: Output) -> Result<(), CommandError> {
+    let given = NodeSettings {
+        data_dir: arguments.data_dir.clone(),
+        ..NodeSettings::default()
+    };
+    let settings = configuration::settings(&arguments.configuration, given)?;
+    // Stays locked to the end. Fails if an agent is running, because that holds the lock.
+    let directory = NodeDirectory::lock_existing(&configuration::data_directory(&settings))?;
+    let node = directory.record()?.node.ok_or_else(|| {
+        CommandError::new(
+            code::NOT_JOINED,
+            DOING,
+            "this machine has not joined a cluster",
+        )
+    })?;
+    let survivor = Survivor::open(&directory.role("pacemaker"), node.0)
+        .await
+        .map_err(|error| failed(&error))?;
+    let (term, entry) = survivor.last_entry();
+    let recovered = RecoverOutput {
+        node: node.0,
+        as_of: survivor.as_of(),
+        term,
+        entry,
+        lost: survivor
+            .others()
+            .into_iter()
+            .map(LostPacemaker::from)
+            .collect(),
+    };
+    refuse_while_another_lives(&recovered.lost).await?;
+    if !arguments.yes {
+        let happens = described(&recovered, "would be removed from the group");
+        // Agents with other directories may run on this machine.
+        let path = directory.path().display();
+        let sure = format!("pm cluster recover --yes --data-dir {path}");
+        confirm::ask(&happens, "alone", DOING, &sure)?;
+    }
+    survivor
+        .go_on_alone(now())
+        .await
+        .map_err(|error| failed(&error))?;
+    output.result(&recovered, |recovered| {
+        format!(
+            "{}\nStart the agent: `systemctl start paasmaker`. Then remove the lost machines with `pm node remove`, and add new ones with `pm cluster token --roles pacemaker,heart,router`. `pm cluster bucket` lists backups in a bucket that were made later.",
+            described(recovered, "are removed from the group")
+        )
+    })
+}
+
+/// Two groups at once would be worse than none.
+async fn refuse_while_another_lives(lost: &[LostPacemaker]) -> Result<(), CommandError> {
+    for LostPacemaker { node, address } in lost {
+        let connecting = TcpStream::connect(address);
+        if let Ok(Ok(_)) = tokio::time::timeout(ANSWER_PATIENCE, connecting).await {
+            let why = format!("the machine of pacemaker {node} answers at {address}");
+            return Err(CommandError::new(code::IN_USE, DOING, why).next(
+                "start this agent again, and run `pm cluster status`. If the majority does not come back, stop the agents of all pacemakers, and run this command on the one with the newest entry",
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn described(recovered: &RecoverOutput, are_out: &str) -> String {
+    let RecoverOutput {
+        node,
+        as_of,
+        term,
+        entry,
+        lost,
+    } = recovered;
+    let has = format!(
+        "Node {node} has the state of the cluster from {} (entry {entry} of term {term}); later changes are lost.",
+        ago(*as_of)
+    );
+    if lost.is_empty() {
+        return format!("{has} It is the only pacemaker.");
+    }
+    let lost: Vec<String> = lost
+        .iter()
+        .map(|lost| format!("node {} ({})", lost.node, lost.address))
+        .collect();
+    let lost = lost.join(", ");
+    format!("{has} These pacemakers {are_out}: {lost}.")
+}
+
+fn failed(error: &dyn std::error::Error) -> CommandError {
+    CommandError::new(code::FAILED, DOING, host::error_chain(error))
+}

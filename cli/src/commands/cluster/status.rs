@@ -1,0 +1,186 @@
+//! `pm cluster status`: the group of pacemakers and its problems, in words.
+
+use common::api::{ClusterStatus, MemberView};
+use common::id::NodeId;
+use common::size::ByteSize;
+
+use crate::connection::Connection;
+use crate::error::CommandError;
+use crate::terminal::output::{in_future, table, word};
+
+/// Shows the status. Problems have their own exit code, so that scripts can tell them from a failed request.
+pub(crate) async fn run(connection: &Connection) -> Result<(), CommandError> {
+    let status = connection
+        .client
+        .cluster_status()
+        .await
+        .map_err(connection.failed("read the cluster's status"))?;
+    connection.output.result(&status, human)?;
+    if status.problems.is_empty() {
+        Ok(())
+    } else {
+        Err(CommandError::bad_news())
+    }
+}
+
+fn human(status: &ClusterStatus) -> String {
+    let leader = status
+        .leader
+        .map_or_else(|| "none".to_owned(), |leader| format!("node {leader}"));
+    let mut text = format!(
+        "cluster    {}\nleader     {leader}, term {}\ncommitted  {}, applied {} on node {}\nrelease    {}\n\n",
+        status.id,
+        status.term,
+        status.committed,
+        status.applied,
+        status.answered_by,
+        release(status),
+    );
+    text.push_str(&table(
+        &[
+            "NODE",
+            "NAME",
+            "PART",
+            "STATE",
+            "REACHES",
+            "LAG",
+            "DISK FREE",
+            "CERTIFICATE",
+            "RELEASE",
+            "API",
+        ],
+        status.members.iter().map(row),
+    ));
+    text.push('\n');
+    if status.problems.is_empty() {
+        text.push_str("All is well.\n");
+    }
+    for problem in &status.problems {
+        text.push_str("problem: ");
+        text.push_str(problem);
+        text.push('\n');
+    }
+    text
+}
+
+/// The protocol version in use, and what a later one waits for.
+fn release(status: &ClusterStatus) -> String {
+    let in_force = status.protocol;
+    let known = status.members.iter().map(|member| member.known_release);
+    let Some(newest) = known.flatten().max().filter(|newest| *newest > in_force) else {
+        return in_force.to_string();
+    };
+    let lacking = status
+        .members
+        .iter()
+        .filter(|member| member.known_release < Some(newest) || !member.is_reachable)
+        .map(|member| format!("node {}", member.node));
+    let lacking: Vec<String> = lacking.collect();
+    if lacking.is_empty() {
+        return format!("{in_force}, soon {newest}");
+    }
+    format!(
+        "{in_force}, until every pacemaker supports {newest}: waiting for {}",
+        lacking.join(", ")
+    )
+}
+
+fn row(member: &MemberView) -> Vec<String> {
+    let unknown = || "-".to_owned();
+    let state = match (member.is_leader, member.is_reachable) {
+        (true, _) => "leads",
+        (false, true) => "follows",
+        (false, false) => "silent",
+    };
+    vec![
+        member.node.to_string(),
+        member.name.clone(),
+        word(&member.part),
+        state.to_owned(),
+        member.cannot_reach.as_deref().map_or_else(unknown, reaches),
+        member.lag.map_or_else(unknown, |lag| lag.to_string()),
+        member
+            .disk_available
+            .map_or_else(unknown, |bytes| ByteSize(bytes).to_string()),
+        member.certificate_expires.map_or_else(unknown, in_future),
+        program(member).unwrap_or_else(unknown),
+        member.api.clone(),
+    ]
+}
+
+/// The nodes that a member reaches, given those that it does not.
+fn reaches(except: &[NodeId]) -> String {
+    if except.is_empty() {
+        return "all".to_owned();
+    }
+    let except: Vec<String> = except.iter().map(ToString::to_string).collect();
+    format!("all but {}", except.join(", "))
+}
+
+/// The protocol version that a member knows, and the version of its program.
+fn program(member: &MemberView) -> Option<String> {
+    match (member.known_release, &member.release) {
+        (Some(known), Some(version)) => Some(format!("{known} ({version})")),
+        (Some(known), None) => Some(known.to_string()),
+        (None, version) => version.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use common::api::MemberPart;
+    use common::id::Generation;
+    use common::protocol::ProtocolVersion;
+
+    use super::*;
+
+    #[test]
+    fn what_is_wrong_is_said_in_words() {
+        let mut status = ClusterStatus {
+            id: "c1".to_owned(),
+            answered_by: NodeId(1),
+            leader: Some(NodeId(1)),
+            term: 3,
+            committed: Generation(9),
+            applied: Generation(9),
+            protocol: ProtocolVersion::FIRST,
+            members: vec![MemberView {
+                node: NodeId(1),
+                name: "one".to_owned(),
+                api: "https://10.0.0.1:4250".to_owned(),
+                part: MemberPart::Voter,
+                is_leader: true,
+                is_reachable: true,
+                lag: None,
+                disk_available: Some(5 << 30),
+                certificate_expires: None,
+                release: Some("0.1.0".to_owned()),
+                known_release: Some(ProtocolVersion::FIRST),
+                clock_ahead_ms: Some(0),
+                cannot_reach: Some(vec![NodeId(4), NodeId(5)]),
+            }],
+            problems: Vec::new(),
+        };
+        let text = human(&status);
+        assert!(text.contains("leader     node 1, term 3"), "{text}");
+        assert!(text.contains("all but 4, 5"), "{text}");
+        assert!(text.contains("5 GB"), "{text}");
+        assert!(text.contains("release    1\n"), "{text}");
+        assert!(text.contains("1 (0.1.0)"), "{text}");
+        assert!(text.ends_with("All is well.\n"), "{text}");
+
+        let upgraded = MemberView {
+            node: NodeId(2),
+            known_release: Some(ProtocolVersion::SECOND),
+            is_leader: false,
+            ..status.members[0].clone()
+        };
+        status.members.push(upgraded);
+        let text = human(&status);
+        let waits = "release    1, until every pacemaker supports 2: waiting for node 1\n";
+        assert!(text.contains(waits), "{text}");
+
+        status.problems.push("node 2 is silent".to_owned());
+        assert!(human(&status).ends_with("problem: node 2 is silent\n"));
+    }
+}

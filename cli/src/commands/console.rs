@@ -1,0 +1,57 @@
+//! `pm console`: opens the web console in the user's browser.
+//!
+//! A cluster on the same machine also signs the user in. The address that does so works once, within a minute, and
+//! only for the same user of the machine. So it is safe as an argument of the browser.
+
+use common::api::sessions::OPEN_CONSOLE;
+use pacemaker_client::Client;
+
+use crate::connection::Connection;
+use crate::error::CommandError;
+use crate::terminal::browser;
+use crate::terminal::progress::write_stderr;
+
+/// The label before the cluster's hostname in that of the console.
+const HOSTNAME: &str = "paasmaker";
+
+/// Prints the console's URL, and opens it if there is a browser. Without one, the URL of a cluster on this machine
+/// signs the user in.
+pub(crate) async fn run(connection: &Connection) -> Result<(), CommandError> {
+    let is_here = connection.url.starts_with("http://");
+    let mut url = if is_here {
+        local(&connection.url)
+    } else {
+        let cluster = connection.client.cluster().await;
+        let cluster = cluster.map_err(connection.failed("ask for the address of the console"))?;
+        format!("https://{HOSTNAME}.{}", cluster.hostname)
+    };
+    if browser::is_here() && !connection.output.is_json() {
+        match is_here {
+            true => open_signed_in(&connection.client, &url).await,
+            false => browser::open(&url),
+        }
+    } else if is_here && !connection.output.is_json() {
+        let opened = connection.client.change(&OPEN_CONSOLE, (), &(), None).await;
+        // Otherwise, the user can sign in there.
+        if let Ok(opened) = opened {
+            write_stderr("This link signs you in. It works once, within a minute.");
+            url.push_str(opened.path.reveal());
+        }
+    }
+    let result = serde_json::json!({ "url": url });
+    connection.output.result(&result, |_| url.clone())
+}
+
+/// The console's URL at a pacemaker of this machine. Browsers send cookies to all ports of a hostname, so the console
+/// has a hostname that no other program uses.
+pub(crate) fn local(api: &str) -> String {
+    api.replacen("//127.0.0.1:", &format!("//{HOSTNAME}.localhost:"), 1)
+}
+
+/// Opens the console of a cluster on this machine, signed in if possible.
+pub(crate) async fn open_signed_in(client: &Client, url: &str) {
+    let opened = client.change(&OPEN_CONSOLE, (), &(), None).await;
+    // Otherwise, the user can sign in there.
+    let path = opened.map_or_else(|_| "/".to_owned(), |opened| opened.path.reveal().to_owned());
+    browser::open(&format!("{url}{path}"));
+}

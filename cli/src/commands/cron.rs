@@ -1,0 +1,164 @@
+//! `pm cron`: the requests and commands that the cluster runs on a schedule in an application.
+
+mod added;
+mod history;
+mod list;
+mod run;
+
+use clap::{Args, Subcommand};
+use common::api::crons::{RESUME, SUSPEND};
+use common::api::{ApplicationView, CronRequest};
+use common::id::{ApplicationName, RunId};
+
+use crate::connection::Connection;
+use crate::error::CommandError;
+use crate::terminal::suggestion::typed_application;
+use crate::terminal::value;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum CronVerb {
+    /// List an application's crons, with their next and last runs.
+    List {
+        /// The application.
+        application: ApplicationName,
+    },
+    /// Add a cron to those of the manifest. Deployments and rollbacks keep it.
+    Add(added::AddArguments),
+    /// Remove a cron that was added with `pm cron add` or in the console.
+    Remove(CronTarget),
+    /// Show past runs, newest first, and why any were skipped.
+    History(history::HistoryArguments),
+    /// Run a cron now, and wait for its outcome.
+    Run(run::RunArguments),
+    /// Stop running a cron on its schedule.
+    Suspend(CronTarget),
+    /// Resume a suspended cron, from its next scheduled time.
+    Resume(CronTarget),
+    /// Print the application's response to a run, or the output of a command.
+    ///
+    /// Of either, the cluster keeps the first megabyte.
+    Log {
+        /// The run's number.
+        #[arg(value_parser = value::run)]
+        run: RunId,
+    },
+}
+
+/// One cron of an application.
+#[derive(Debug, Args)]
+pub(crate) struct CronTarget {
+    /// The application.
+    application: ApplicationName,
+    /// The cron's name, or TYPE/NAME if several types have a cron of that name.
+    name: String,
+}
+
+pub(crate) async fn run(connection: &Connection, verb: &CronVerb) -> Result<(), CommandError> {
+    match verb {
+        CronVerb::List { application } => list::run(connection, application).await,
+        CronVerb::Add(arguments) => added::add(connection, arguments).await,
+        CronVerb::Remove(target) => added::remove(connection, target).await,
+        CronVerb::History(arguments) => history::run(connection, arguments).await,
+        CronVerb::Run(arguments) => run::run(connection, arguments).await,
+        CronVerb::Suspend(target) => suspend(connection, target).await,
+        CronVerb::Resume(target) => resume(connection, target).await,
+        CronVerb::Log { run } => log(connection, *run).await,
+    }
+}
+
+async fn suspend(connection: &Connection, target: &CronTarget) -> Result<(), CommandError> {
+    let CronTarget { application, name } = target;
+    let view = connection.application(application).await?;
+    let request = CronRequest { cron: name.clone() };
+    let doing = format!("suspend cron `{name}` of `{application}`");
+    connection
+        .change(&SUSPEND, view.id, &request, &doing)
+        .await
+        .map_err(|error| point_to_list(error, &view))?;
+    let result = serde_json::json!({ "cron": name, "suspended": true });
+    connection.output.result(&result, |_| {
+        format!(
+            "Suspended cron `{name}` of `{application}`. `pm cron resume` resumes it, and `pm cron run` runs it once."
+        )
+    })
+}
+
+async fn resume(connection: &Connection, target: &CronTarget) -> Result<(), CommandError> {
+    let CronTarget { application, name } = target;
+    let view = connection.application(application).await?;
+    let request = CronRequest { cron: name.clone() };
+    let doing = format!("resume cron `{name}` of `{application}`");
+    connection
+        .change(&RESUME, view.id, &request, &doing)
+        .await
+        .map_err(|error| point_to_list(error, &view))?;
+    let result = serde_json::json!({ "cron": name, "suspended": false });
+    connection.output.result(&result, |_| {
+        format!(
+            "Resumed cron `{name}` of `{application}`. `pm cron list {}` shows when it runs next.",
+            typed_application(&view)
+        )
+    })
+}
+
+/// Prints the response exactly as the application sent it.
+async fn log(connection: &Connection, run: RunId) -> Result<(), CommandError> {
+    let log = read_log(connection, run)
+        .await
+        .map_err(connection.failed(format!("read the log of run {run}")))
+        .map_err(|error| {
+            if error.code == "cron_run_not_found" {
+                error.next("`pm cron history APP` lists the runs with a log")
+            } else {
+                error
+            }
+        })?;
+    if connection.output.is_json() {
+        let text = String::from_utf8_lossy(&log.bytes);
+        let result = serde_json::json!({ "run": run, "log": text, "complete": log.is_complete });
+        return connection.output.result(&result, |_| String::new());
+    }
+    connection.output.bytes(&log.bytes)?;
+    if !log.is_complete {
+        connection.progress.line(&format!(
+            "run {run} is still in progress, so its log is incomplete"
+        ));
+    }
+    Ok(())
+}
+
+/// The stored response to a run.
+#[derive(Debug)]
+struct Log {
+    bytes: Vec<u8>,
+    /// False while the run is in progress.
+    is_complete: bool,
+}
+
+/// Reads all of the log that exists now.
+async fn read_log(connection: &Connection, run: RunId) -> Result<Log, pacemaker_client::Error> {
+    let mut bytes = Vec::new();
+    let mut after = 0;
+    loop {
+        let chunk = connection.client.cron_run_log(run, after).await?;
+        bytes.extend_from_slice(&chunk.bytes);
+        after = chunk.next_offset;
+        if chunk.is_end || chunk.bytes.is_empty() {
+            return Ok(Log {
+                bytes,
+                is_complete: chunk.is_end,
+            });
+        }
+    }
+}
+
+/// If there is no such cron, points to the list of crons.
+fn point_to_list(error: CommandError, view: &ApplicationView) -> CommandError {
+    if error.next.is_none() && error.code == "cron_not_found" {
+        return error.next(format!(
+            "`pm cron list {}` lists its crons",
+            typed_application(view)
+        ));
+    }
+    error
+}

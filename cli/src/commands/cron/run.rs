@@ -1,0 +1,279 @@
+//! `pm cron run`: runs a cron now, and waits for its outcome.
+//!
+//! The run belongs to the cluster: whatever happens here, it continues there.
+
+use std::time::Duration;
+
+use clap::Args;
+use common::api::{CronRunState, CronRunView};
+use host::printable;
+use tokio::time::Instant;
+
+use super::{CronTarget, point_to_list, read_log};
+use crate::connection::follow::INTERRUPTED;
+use crate::connection::{Connection, idempotency_key};
+use crate::error::{CommandError, code};
+use crate::terminal::suggestion::{typed, typed_application};
+
+/// Arguments of `pm cron run`.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+It fails if the application does not answer with a 2xx status in time, even after the retries.")]
+pub(crate) struct RunArguments {
+    #[command(flatten)]
+    target: CronTarget,
+    /// Return immediately instead of waiting.
+    #[arg(long)]
+    detach: bool,
+}
+
+/// The time between two requests for the state of the run, which cannot be watched.
+const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// How long to keep trying while the cluster does not respond. A pacemaker that restarts needs seconds.
+const UNREACHABLE_LIMIT: Duration = Duration::from_secs(60);
+/// The lines of the response that are shown with the outcome; `pm cron log` shows all of it.
+const LINES_SHOWN: usize = 20;
+
+/// Starts the run, and waits for it unless `--detach` was given.
+pub(super) async fn run(
+    connection: &Connection,
+    arguments: &RunArguments,
+) -> Result<(), CommandError> {
+    let target = &arguments.target;
+    let application = connection.application(&target.application).await?;
+    let doing = format!("run cron `{}` of `{}`", target.name, target.application);
+    let typed_name = typed_application(&application);
+    let started = connection
+        .client
+        .start_cron_run(application.id, &target.name, &idempotency_key()?)
+        .await
+        .map_err(connection.failed(doing.clone()))
+        .map_err(|error| point_to_list(error, &application))
+        .map_err(|error| say_what_to_do(error, arguments, &typed_name))?;
+    if arguments.detach {
+        return connection.output.result(&started, |started| {
+            format!(
+                "Started run {} of `{}`; `pm cron history {} {}` shows its outcome.",
+                started.id,
+                started.cron,
+                typed_name,
+                typed(&target.name)
+            )
+        });
+    }
+    connection.progress.spin(&doing);
+    let ended = tokio::select! {
+        ended = wait(connection, started, &doing) => ended?,
+        interrupted = tokio::signal::ctrl_c() => {
+            connection.progress.clear();
+            return Err(match interrupted {
+                Ok(()) => interruption(arguments, &doing, &typed_name),
+                Err(error) => CommandError::file("wait for signals", &error),
+            });
+        }
+    };
+    let answer = answer(connection, &ended).await;
+    connection.progress.clear();
+    if ended.state != CronRunState::Succeeded {
+        let application = typed_application(&application);
+        return Err(failure(&ended, answer, &doing, &application));
+    }
+    connection
+        .output
+        .result(&ended, |ended| human(ended, &answer))
+}
+
+/// Polls until the run has ended.
+async fn wait(
+    connection: &Connection,
+    mut run: CronRunView,
+    doing: &str,
+) -> Result<CronRunView, CommandError> {
+    let mut interval = tokio::time::interval(LOOK_INTERVAL);
+    let mut answered = Instant::now();
+    let mut attempts = 0;
+    while !run.state.is_final() {
+        if run.state == CronRunState::Backoff && run.attempts > attempts {
+            attempts = run.attempts;
+            connection.progress.line(&format!(
+                "attempt {attempts} failed: {}; trying again",
+                run.outcome
+            ));
+        }
+        interval.tick().await;
+        match connection.client.cron_run(run.id).await {
+            Ok(newer) => {
+                answered = Instant::now();
+                run = newer;
+            }
+            // Another pacemaker will soon take over.
+            Err(error) if error.is_unreachable() && answered.elapsed() < UNREACHABLE_LIMIT => {}
+            Err(error) => return Err(connection.failed(doing)(error)),
+        }
+    }
+    Ok(run)
+}
+
+/// The first lines of the application's response; empty if it cannot be read now.
+async fn answer(connection: &Connection, run: &CronRunView) -> String {
+    match read_log(connection, run.id).await {
+        Ok(log) => first_lines(&String::from_utf8_lossy(&log.bytes), run),
+        Err(_) => String::new(),
+    }
+}
+
+fn first_lines(text: &str, run: &CronRunView) -> String {
+    let mut lines = text.lines();
+    let mut shown: Vec<&str> = lines.by_ref().take(LINES_SHOWN).collect();
+    let more = lines.count();
+    let rest = format!("… {more} more lines: pm cron log {}", run.id);
+    if more > 0 {
+        shown.push(&rest);
+    }
+    shown.join("\n")
+}
+
+fn human(run: &CronRunView, answer: &str) -> String {
+    let mut text = format!(
+        "Run {} of `{}` succeeded{}{}.\n",
+        run.id,
+        run.cron,
+        run.duration
+            .map_or_else(String::new, |span| format!(" in {}", span.rounded())),
+        run.instance
+            .map_or_else(String::new, |instance| format!(" on instance {instance}")),
+    );
+    for line in answer.lines() {
+        text.push_str(&format!("    | {line}\n"));
+    }
+    printable(&text)
+}
+
+/// `application` is written as it would be typed.
+fn failure(run: &CronRunView, answer: String, doing: &str, application: &str) -> CommandError {
+    let tries = match run.attempts {
+        0 | 1 => String::new(),
+        tries => format!(" after {tries} attempts"),
+    };
+    let mut error = CommandError::new(
+        code::CRON_FAILED,
+        doing,
+        format!("run {} {}{tries}: {}", run.id, fate(run.state), run.outcome),
+    )
+    .next(format!(
+        "`pm cron log {}` shows the whole response, and `pm logs {application}` the application's output",
+        run.id
+    ));
+    error.output = answer;
+    error
+}
+
+/// The end of a run that did not succeed.
+fn fate(state: CronRunState) -> &'static str {
+    match state {
+        CronRunState::TimedOut => "took too long",
+        CronRunState::Lost => "was lost",
+        CronRunState::Replaced => "was replaced by a newer one",
+        CronRunState::Skipped | CronRunState::Missed => "was skipped",
+        CronRunState::Waiting
+        | CronRunState::Running
+        | CronRunState::Backoff
+        | CronRunState::Succeeded
+        | CronRunState::Failed => "failed",
+    }
+}
+
+/// `application` is written as it would be typed.
+fn interruption(arguments: &RunArguments, doing: &str, application: &str) -> CommandError {
+    CommandError::new(
+        "interrupted",
+        format!("wait to {doing}"),
+        "it was interrupted; the run continues in the cluster",
+    )
+    .next(format!(
+        "`pm cron history {application} {}` shows its outcome",
+        typed(&arguments.target.name)
+    ))
+    .exit_code(INTERRUPTED)
+}
+
+/// `application` is written as it would be typed.
+fn say_what_to_do(
+    error: CommandError,
+    arguments: &RunArguments,
+    application: &str,
+) -> CommandError {
+    if error.next.is_some() {
+        return error;
+    }
+    match error.code.as_str() {
+        "version_state" => error.next(format!(
+            "`pm release promote {application} N` makes a release current"
+        )),
+        "busy" => error.next(format!(
+            "`pm cron history {application} {}` shows the run in progress",
+            typed(&arguments.target.name)
+        )),
+        _ => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use common::api::CronTrigger;
+    use common::id::{ApplicationId, RunId};
+    use common::time::{Span, Timestamp};
+
+    use super::*;
+
+    fn ended(state: CronRunState, outcome: &str) -> CronRunView {
+        CronRunView {
+            id: RunId(12),
+            application: ApplicationId(1),
+            cron: "web/clean".to_owned(),
+            version: None,
+            scheduled: Timestamp(0),
+            trigger: CronTrigger::Manual,
+            state,
+            attempts: 2,
+            started: None,
+            ended: None,
+            duration: Some(Span(34)),
+            instance: None,
+            node: None,
+            status: Some(500),
+            outcome: outcome.to_owned(),
+            count: 1,
+            last_scheduled: Timestamp(0),
+        }
+    }
+
+    #[test]
+    fn a_failed_run_says_what_why_and_next() {
+        let run = ended(CronRunState::TimedOut, "no answer within 5m");
+
+        let answer = "HTTP/1.1 500\u{1b}".to_owned();
+        let text = failure(&run, answer, "run cron `clean`", "chores").human();
+
+        assert!(text.starts_with(
+            "error: could not run cron `clean`\n  why: run 12 took too long after 2 attempts: no answer within 5m\n"
+        ), "{text}");
+        assert!(text.contains("    | HTTP/1.1 500\u{fffd}\n"), "{text}");
+        assert!(text.contains("`pm cron log 12`"), "{text}");
+        assert!(text.contains("`pm logs chores`"), "{text}");
+    }
+
+    #[test]
+    fn a_long_answer_is_cut_and_says_where_the_rest_is() {
+        let run = ended(CronRunState::Succeeded, "200");
+        let text = "line\n".repeat(LINES_SHOWN + 3);
+
+        let shown = human(&run, &first_lines(&text, &run));
+
+        assert_eq!(shown.lines().count(), 1 + LINES_SHOWN + 1, "{shown}");
+        assert!(
+            shown.ends_with("… 3 more lines: pm cron log 12\n"),
+            "{shown}"
+        );
+    }
+}

@@ -1,0 +1,154 @@
+//! `pm app delete`: deletes an application with all its versions.
+
+use clap::Args;
+use common::api::ApplicationView;
+use common::api::applications::{DELETE, DELETE_WITHOUT_BACKUP};
+use common::api::settings::{CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter};
+use common::id::ApplicationName;
+use common::manifest::service::PARAMETERS;
+use serde_json::json;
+
+use super::job::finish;
+use super::service::has_final_backup;
+use crate::connection::Connection;
+use crate::error::CommandError;
+use crate::terminal::confirm;
+use crate::terminal::suggestion::{typed_application, without_asking};
+
+/// Arguments of `pm app delete`.
+#[derive(Debug, Args)]
+pub(crate) struct DeleteArguments {
+    /// The application.
+    application: ApplicationName,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    yes: bool,
+    /// Return immediately instead of waiting.
+    #[arg(long)]
+    detach: bool,
+    /// Do not make a final backup of its databases and directories.
+    #[arg(long)]
+    no_backup: bool,
+}
+
+/// Asks for confirmation, deletes the application, and waits for it unless `--detach` is given.
+pub(crate) async fn run(
+    connection: &Connection,
+    arguments: &DeleteArguments,
+) -> Result<(), CommandError> {
+    let DeleteArguments {
+        application: name,
+        yes,
+        detach,
+        no_backup,
+    } = arguments;
+    let application = connection.application(name).await?;
+    let doing = format!("delete `{}`", application.name);
+    if !yes {
+        confirm(&application, arguments, &doing)?;
+    }
+    if application.versions.is_empty() && unset_all(connection, name, &application, &doing).await? {
+        let output = connection.output;
+        return output.result(&json!({}), |_| {
+            format!("Deleted `{name}` and its settings.")
+        });
+    }
+    let endpoint = if *no_backup {
+        &DELETE_WITHOUT_BACKUP
+    } else {
+        &DELETE
+    };
+    let started = connection
+        .change(endpoint, application.id, &(), &doing)
+        .await?;
+    finish(connection, &started, &doing, *detach).await?;
+    let job = connection.client.job(started.job).await;
+    // The job says whether there was a backup: pacemakers of earlier releases make none.
+    if job.is_ok_and(|view| view.job.has_final_backups()) {
+        let typed = typed_application(&application);
+        for service in application
+            .services
+            .iter()
+            .filter(|one| has_final_backup(one))
+        {
+            let service = &service.name;
+            connection.progress.line(&format!(
+                "A final backup of `{service}` is kept for a week. To get the data back, deploy `{name}` again, and restore the backup that `pm service show {typed} {service}` then lists."
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Unsets all variables of an application that was never deployed. Unless it has services or a repository, that
+/// deletes the application, and this returns true.
+async fn unset_all(
+    connection: &Connection,
+    name: &ApplicationName,
+    application: &ApplicationView,
+    doing: &str,
+) -> Result<bool, CommandError> {
+    let client = &connection.client;
+    let current = SettingFilter::default();
+    let settings = client.get(&LIST, application.id, &current).await;
+    let settings = settings.map_err(connection.failed(doing))?;
+    let changes = settings.into_iter().map(|setting| SettingChange {
+        name: setting.name,
+        instance_type: setting.instance_type,
+        value: None,
+        is_secret: false,
+    });
+    let request = ChangeSettings {
+        workspace: application.workspace.clone(),
+        application: name.clone(),
+        changes: changes.collect(),
+    };
+    connection.change(&CHANGE, (), &request, doing).await?;
+    let left = client.applications(Some(&application.workspace), Some(name.as_str()));
+    Ok(left.await.map_err(connection.failed(doing))?.is_empty())
+}
+
+/// A deleted application cannot be recovered, so the user has to type its name again.
+fn confirm(
+    application: &ApplicationView,
+    arguments: &DeleteArguments,
+    doing: &str,
+) -> Result<(), CommandError> {
+    let ApplicationView {
+        name,
+        workspace,
+        services,
+        versions,
+        ..
+    } = application;
+    // Parameters are in the manifest, so they are not data.
+    let data = services
+        .iter()
+        .filter(|service| service.plugin.as_str() != PARAMETERS);
+    let data: Vec<String> = data.map(|service| format!("`{}`", service.name)).collect();
+    let data = match data.is_empty() {
+        true => String::new(),
+        false => format!(", and all data in {} is deleted", data.join(", ")),
+    };
+    let has_backups = !arguments.no_backup && services.iter().any(has_final_backup);
+    let end = if has_backups {
+        "A final backup of each database and directory is kept for a week"
+    } else {
+        "This cannot be undone"
+    };
+    let happens = match versions.is_empty() {
+        true => format!(
+            "`{name}` in workspace `{workspace}` was never deployed. Its settings will be deleted."
+        ),
+        false => format!(
+            "All releases of `{name}` in workspace `{workspace}` are stopped and removed{data}. {end}."
+        ),
+    };
+    let flag = if arguments.no_backup {
+        " --no-backup"
+    } else {
+        ""
+    };
+    let sure = without_asking(&format!("app delete {name}{flag}"), workspace);
+    confirm::ask(&happens, name.as_str(), doing, &sure)
+}

@@ -1,0 +1,487 @@
+//! `pm deploy`: fetches, checks, packs and uploads a project, then starts and follows its deployment.
+
+mod first_page;
+mod image;
+mod output;
+mod package;
+mod rebuild;
+mod recognition;
+mod requests;
+mod settings;
+mod start;
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, ValueHint};
+use common::api::applications::SuggestedService;
+use common::api::{ApplicationView, DeployRequest, JobStarted};
+use common::id::ApplicationName;
+use common::origin::Origin;
+use common::repository::ProjectFolder;
+use common::revision::Revision;
+use common::suggestions::SERVICES_KEY;
+use project::without_suggestions;
+
+use super::domain::tell_unanswered;
+use super::keep::{tell_suggestions, tell_unkept};
+use super::scale::tell_changes;
+use crate::connection::Connection;
+use crate::connection::access::GlobalArguments;
+use crate::connection::follow::follow;
+use crate::error::{CommandError, code};
+use crate::projects::manifest::Manifest;
+use crate::projects::origin::Project;
+use crate::projects::recognition::ApproachArguments;
+use crate::projects::revision;
+use crate::projects::source::Source;
+use crate::terminal::output::Output;
+use crate::terminal::value;
+
+use self::output::human;
+use self::package::Package;
+use self::recognition::{fit_runtimes, read_manifest, tell_conclusions};
+use self::start::Start;
+
+pub(crate) use self::output::DeployOutput;
+pub(crate) use self::start::overtaken;
+
+/// Arguments of `pm deploy`.
+#[derive(Clone, Debug, Default, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
+pub(crate) struct DeployArguments {
+    /// The directory or archive to deploy, the address of a repository, or an image with its tag; `-` reads an archive from
+    /// standard input.
+    #[arg(default_value = ".", value_parser = value::path(), value_hint = ValueHint::DirPath)]
+    pub(crate) directory: PathBuf,
+    /// The manifest [default: manifest.yml in the directory].
+    #[arg(long, value_name = "PATH", value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    pub(crate) manifest: Option<PathBuf>,
+    /// Deploy only this directory of the repository or archive.
+    #[arg(long, value_name = "PATH")]
+    pub(crate) dir: Option<String>,
+    /// The application's name. A manifest with another name is refused.
+    #[arg(long)]
+    pub(crate) name: Option<ApplicationName>,
+    /// Deploy under this name, even if the manifest has another.
+    #[arg(long = "as", value_name = "NAME", conflicts_with_all = ["name", "rebuild", "pull"])]
+    pub(crate) alias: Option<ApplicationName>,
+    /// The branch or tag of the repository to deploy [default: its main branch].
+    #[arg(long)]
+    pub(crate) branch: Option<String>,
+    /// The commit of the repository to deploy.
+    #[arg(long)]
+    pub(crate) commit: Option<String>,
+    /// Build without the cache of earlier builds.
+    #[arg(long)]
+    pub(crate) clean: bool,
+    /// Build the source of the current release again, with the current settings. Name the application or its directory.
+    #[arg(long, conflicts_with_all = ["branch", "commit", "dir"])]
+    pub(crate) rebuild: bool,
+    /// Deploy newer images with the same tags, if there are any. Name the application or its directory.
+    #[arg(long, conflicts_with_all = ["branch", "commit", "dir"])]
+    pub(crate) pull: bool,
+    /// The port on which an image listens [default: the one that it exposes].
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) port: Option<u16>,
+    /// Deploy newer images with this tag automatically: daily, and after the registry's webhook. `=false` ends that.
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    pub(crate) auto_update: Option<bool>,
+    #[command(flatten)]
+    pub(crate) approach: ApproachArguments,
+    /// Start the new release next to the current one, without making it current.
+    #[arg(long)]
+    pub(crate) no_promote: bool,
+    /// Print the job, and return immediately instead of waiting.
+    #[arg(long)]
+    pub(crate) detach: bool,
+    /// The commit that must still be current when the deployment begins, because the new one follows it.
+    #[arg(skip)]
+    pub(crate) follows: Option<String>,
+    /// The image that the user named, for which `directory` has a manifest.
+    #[arg(skip)]
+    pub(crate) image: Option<String>,
+    /// The condition under which nothing is deployed.
+    #[arg(skip)]
+    pub(crate) skips: Skip,
+    /// The top of the repository whose folder is deployed. Its commit counts, because the manifest may be anywhere.
+    #[arg(skip)]
+    pub(crate) top: Option<PathBuf>,
+}
+
+/// A condition under which nothing is deployed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Skip {
+    #[default]
+    Nothing,
+    /// The current release has the same commit.
+    SameCommit,
+    /// The current release has the same files and manifest. Most commits do not change a folder of a repository.
+    SameFiles,
+}
+
+impl DeployArguments {
+    fn revision(&self) -> Option<Revision> {
+        revision::of(self.top.as_ref().unwrap_or(&self.directory))
+    }
+
+    /// The arguments for a pushed commit. Narrows its source to the application's folder.
+    pub(crate) fn of_folder(
+        application: &ApplicationName,
+        source: &mut Source,
+        folder: &ProjectFolder,
+    ) -> Result<Self, CommandError> {
+        Ok(Self {
+            name: Some(application.clone()),
+            top: Some(source.directory.clone()),
+            manifest: source.enter(folder)?,
+            skips: if folder.is_default() {
+                Skip::Nothing
+            } else {
+                Skip::SameFiles
+            },
+            ..Self::default()
+        })
+    }
+}
+
+/// Deploys a project and prints the result.
+pub(crate) async fn run(
+    arguments: &DeployArguments,
+    global: &GlobalArguments,
+) -> Result<(), CommandError> {
+    let arguments = &DeployArguments {
+        name: arguments.name.clone().or_else(|| arguments.alias.clone()),
+        ..arguments.clone()
+    };
+    if let Some(reference) = image::named(arguments)? {
+        return image::run(reference, arguments, global).await;
+    }
+    if arguments.rebuild || arguments.pull {
+        return rebuild::run(arguments, global).await;
+    }
+    let (branch, commit) = (arguments.branch.as_deref(), arguments.commit.as_deref());
+    // `open` refuses these flags for anything but a repository.
+    let mut source = if arguments.directory == Path::new(value::STANDARD_STREAM)
+        && branch.or(commit).is_none()
+    {
+        Source::of_input(arguments.name.as_ref())?
+    } else {
+        Source::open(&arguments.directory, branch, commit)?
+    };
+    let is_fetched = source.directory != arguments.directory;
+    let top = source.directory.clone();
+    source.enter(&ProjectFolder {
+        directory: arguments.dir.clone(),
+        manifest: None,
+    })?;
+    // The manifest may be in the fetched repository or archive.
+    let manifest = arguments.manifest.as_ref().map(|path| {
+        let mut inside = [&source.directory, &top]
+            .into_iter()
+            .map(|base| base.join(path));
+        inside
+            .find(|file| is_fetched && file.is_file())
+            .unwrap_or_else(|| path.clone())
+    });
+    run_source(
+        &source,
+        &DeployArguments {
+            manifest,
+            ..arguments.clone()
+        },
+        global,
+    )
+    .await
+}
+
+/// Deploys a source that is on this machine now, and prints the result.
+pub(crate) async fn run_source(
+    source: &Source,
+    arguments: &DeployArguments,
+    global: &GlobalArguments,
+) -> Result<(), CommandError> {
+    let deployed = deploy_source(source, arguments, global).await?;
+    Output::new(global.format).result(&deployed, human)
+}
+
+/// Deploys a source that is on this machine now, unless its commit is already current.
+pub(crate) async fn deploy_source(
+    source: &Source,
+    arguments: &DeployArguments,
+    global: &GlobalArguments,
+) -> Result<DeployOutput, CommandError> {
+    let named = &arguments.directory;
+    let is_plain = arguments.manifest.is_none()
+        && arguments.dir.is_none()
+        && !arguments.clean
+        && arguments.approach.chosen().is_none();
+    let arguments = &DeployArguments {
+        directory: source.directory.clone(),
+        skips: match arguments.skips {
+            Skip::Nothing if source.is_repository && is_plain => Skip::SameCommit,
+            skips => skips,
+        },
+        ..arguments.clone()
+    };
+    // Checks the manifest first: finding its faults does not take a cluster.
+    let doing = deploying(&arguments.directory);
+    source.check_links(&doing)?;
+    let manifest = read_manifest(arguments, &doing)?;
+    let connection = Connection::to_workspace(global).await?;
+    let application = manifest.checked.spec.application.clone();
+    if arguments.skips == Skip::SameCommit
+        && let Some(unchanged) = find_unchanged(&connection, arguments, &application).await?
+    {
+        return Ok(unchanged);
+    }
+    let project = Project {
+        directory: &source.directory,
+        named,
+    };
+    let deployed = deploy_checked(&connection, arguments, manifest, &project).await;
+    if deployed.is_ok() {
+        crate::connection::access::refresh(&connection.client, &connection.url).await;
+    }
+    match deployed {
+        // The folder has not changed, or the same commit was deployed while this one waited for its turn.
+        Err(error) if error.code == code::UNCHANGED => {
+            let unchanged = find_unchanged(&connection, arguments, &application).await?;
+            unchanged.ok_or(error)
+        }
+        deployed => deployed,
+    }
+}
+
+/// The result if the current version already is the commit to deploy.
+async fn find_unchanged(
+    connection: &Connection,
+    arguments: &DeployArguments,
+    name: &ApplicationName,
+) -> Result<Option<DeployOutput>, CommandError> {
+    let revision = arguments.revision();
+    let Some(application) = find(connection, name)
+        .await?
+        .filter(|_| revision.is_some() || arguments.skips == Skip::SameFiles)
+    else {
+        return Ok(None);
+    };
+    let mut versions = application.versions.into_iter();
+    let current = versions.find(|version| {
+        version.is_current && (arguments.skips == Skip::SameFiles || version.revision == revision)
+    });
+    Ok(current.map(|version| DeployOutput {
+        application: name.clone(),
+        version: version.number,
+        job: None,
+        is_finished: true,
+        urls: application.urls,
+        notices: Vec::new(),
+        package_notices: Vec::new(),
+        unchanged: version
+            .revision
+            .filter(|_| arguments.skips == Skip::SameCommit),
+    }))
+}
+
+/// Deploys a directory over an existing connection.
+pub(crate) async fn deploy(
+    connection: &Connection,
+    arguments: &DeployArguments,
+) -> Result<DeployOutput, CommandError> {
+    let doing = deploying(&arguments.directory);
+    let manifest = read_manifest(arguments, &doing)?;
+    let project = Project {
+        directory: &arguments.directory,
+        named: &arguments.directory,
+    };
+    deploy_checked(connection, arguments, manifest, &project).await
+}
+
+fn deploying(directory: &Path) -> String {
+    format!("deploy {}", directory.display())
+}
+
+/// An application of the workspace; none if it does not exist yet.
+async fn find(
+    connection: &Connection,
+    name: &ApplicationName,
+) -> Result<Option<ApplicationView>, CommandError> {
+    let known = connection
+        .client
+        .applications(Some(&connection.workspace), Some(name.as_str()))
+        .await;
+    Ok(known
+        .map_err(connection.failed(format!("find `{name}`")))?
+        .into_iter()
+        .next())
+}
+
+async fn deploy_checked(
+    connection: &Connection,
+    arguments: &DeployArguments,
+    manifest: Manifest,
+    project: &Project<'_>,
+) -> Result<DeployOutput, CommandError> {
+    let application = manifest.checked.spec.application.clone();
+    let manifest = fit_runtimes(connection, arguments, manifest).await?;
+    let doing = format!(
+        "deploy `{application}` from {} to workspace `{}`",
+        arguments
+            .image
+            .clone()
+            .unwrap_or_else(|| arguments.directory.display().to_string()),
+        connection.workspace
+    );
+    tell_conclusions(connection, &manifest);
+
+    // Without a manifest, the application has the name of its directory, which another project may share.
+    let has_manifest = manifest.reasons.is_empty();
+    if !has_manifest && arguments.name.is_none() {
+        project.check(connection, &application, &doing).await?;
+    }
+    // A project with a manifest may be built in a new directory each time.
+    let origin = project
+        .origin()
+        .filter(|origin| !has_manifest || !matches!(origin, Origin::Path { .. }));
+    let package = Package::of(connection, &arguments.directory, &manifest, &doing).await?;
+    let request = DeployRequest {
+        origin,
+        ..request(connection, arguments, &manifest, &package)
+    };
+    let start = Start {
+        connection,
+        arguments,
+        package: &package,
+        application: &application,
+        doing: &doing,
+    };
+    // It does not exist before its first deployment.
+    let before = connection.application(&application).await.ok();
+    settings::import(connection, &manifest, before.as_ref(), &doing).await?;
+    let started = start.ask(&request).await?;
+    let deployed = see_through(
+        connection,
+        arguments,
+        StartedDeployment {
+            application: &application,
+            started: &started,
+            before: before.as_ref(),
+        },
+        &doing,
+    )
+    .await;
+    let is_first_guess = !has_manifest && before.is_none_or(|before| before.current.is_none());
+    let has_procfile = arguments.directory.join("Procfile").exists();
+    let deployed = deployed.map_err(|error| {
+        if is_first_guess && !has_procfile && manifest.checked.spec.images().next().is_none() {
+            first_page::suggest_procfile(error)
+        } else {
+            error
+        }
+    })?;
+    if is_first_guess {
+        first_page::warn_of_errors(connection, &deployed).await;
+    }
+    Ok(DeployOutput {
+        notices: manifest.checked.notices,
+        package_notices: package.notices,
+        ..deployed
+    })
+}
+
+/// The request for a package. The kept paths and services of a concluded manifest are only suggestions.
+fn request(
+    connection: &Connection,
+    arguments: &DeployArguments,
+    manifest: &Manifest,
+    package: &Package,
+) -> DeployRequest {
+    let has_manifest = manifest.reasons.is_empty();
+    let services = manifest
+        .checked
+        .spec
+        .services
+        .iter()
+        .filter(|service| !has_manifest && !service.is_directory());
+    let suggested_services = services.map(SuggestedService::from).collect();
+    let (text, suggested_keep) = if has_manifest {
+        (manifest.text.clone(), Vec::new())
+    } else {
+        (
+            without_suggestions(&manifest.text),
+            manifest.checked.spec.keep.clone(),
+        )
+    };
+    DeployRequest {
+        workspace: connection.workspace.clone(),
+        manifest: text,
+        suggested_keep,
+        suggested_services,
+        clean: arguments.clean,
+        unless_unchanged: arguments.skips == Skip::SameFiles,
+        source: package.reference.digest.clone(),
+        promote: !arguments.no_promote,
+        revision: arguments.revision(),
+        origin: None,
+    }
+}
+
+/// A deployment that has started, and the application as it was before.
+#[derive(Clone, Copy)]
+struct StartedDeployment<'a> {
+    application: &'a ApplicationName,
+    started: &'a JobStarted,
+    before: Option<&'a ApplicationView>,
+}
+
+/// Follows a deployment that has started, unless it is detached.
+async fn see_through(
+    connection: &Connection,
+    arguments: &DeployArguments,
+    StartedDeployment {
+        application,
+        started,
+        before,
+    }: StartedDeployment<'_>,
+    doing: &str,
+) -> Result<DeployOutput, CommandError> {
+    for notice in started.notices.iter().filter(|notice| {
+        [
+            SERVICES_KEY,
+            common::application::image::NOTICE_KEY,
+            common::workspace::HOSTNAMES_KEY,
+        ]
+        .contains(&notice.path.as_str())
+    }) {
+        connection
+            .progress
+            .line(&format!("notice: {}", notice.message));
+    }
+    tell_suggestions(connection, &started.notices);
+    connection.progress.line(&format!(
+        "deploying release {} of `{application}` (job {})",
+        started.version, started.job
+    ));
+    let mut deployed = DeployOutput {
+        application: application.clone(),
+        version: started.version,
+        job: Some(started.job),
+        is_finished: !arguments.detach,
+        urls: Vec::new(),
+        notices: Vec::new(),
+        package_notices: Vec::new(),
+        unchanged: None,
+    };
+    if !arguments.detach {
+        let followed = follow(connection, started.job, doing).await;
+        let view = followed.map_err(package::blame_older_release)?;
+        deployed.urls = view.urls;
+        if !arguments.no_promote {
+            requests::tell_requests(connection, &view.job, before).await;
+            tell_changes(connection, application).await;
+            tell_unanswered(connection, application).await;
+            tell_unkept(connection, application, before).await;
+        }
+    }
+    Ok(deployed)
+}

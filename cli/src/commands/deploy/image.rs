@@ -1,0 +1,100 @@
+//! `pm deploy IMAGE`: deploys a manifest that names nothing but the image.
+
+use common::application::image::is_reference;
+use common::id::ApplicationName;
+use project::of_image;
+
+use super::{DeployArguments, deploy, find, human};
+use crate::connection::Connection;
+use crate::connection::access::GlobalArguments;
+use crate::error::{CommandError, code};
+use crate::projects::manifest::MANIFEST_FILE;
+use crate::projects::temporary::TemporaryDirectory;
+use crate::terminal::confirm;
+
+/// The image that the arguments name, if they name one. It needs a tag, a digest or a registry, so that a mistyped
+/// directory never runs a stranger's image.
+pub(super) fn named(arguments: &DeployArguments) -> Result<Option<&str>, CommandError> {
+    let is_image = |text: &&str| {
+        let has_registry = text
+            .split_once('/')
+            .is_some_and(|(host, _)| host.contains('.'));
+        is_reference(text) && (text.contains(':') || has_registry) && !arguments.directory.exists()
+    };
+    let reference = arguments.directory.to_str().filter(is_image);
+    if reference.is_none() && (arguments.port.is_some() || arguments.auto_update.is_some()) {
+        let why = "--port and --auto-update are for an image with its tag, such as nginx:1";
+        return Err(CommandError::new(code::USAGE, "deploy", why)
+            .next("for a project, write `port` or `auto_update` in its manifest"));
+    }
+    Ok(reference)
+}
+
+pub(super) async fn run(
+    reference: &str,
+    arguments: &DeployArguments,
+    global: &GlobalArguments,
+) -> Result<(), CommandError> {
+    let doing = format!("deploy {reference}");
+    let connection = Connection::to_workspace(global).await?;
+    let own = repository(reference)
+        .rsplit('/')
+        .next()
+        .unwrap_or_default()
+        .replace('_', "-");
+    let name = match &arguments.name {
+        Some(name) => name.clone(),
+        None => ApplicationName::parse(&own).map_err(|error| {
+            CommandError::new(code::USAGE, &doing, error.to_string()).next("choose one with --name")
+        })?,
+    };
+    let before = find(&connection, &name).await?;
+    let current = before
+        .iter()
+        .flat_map(|view| &view.versions)
+        .find(|version| version.is_current);
+    let types = current.map(|version| version.instance_types.as_slice());
+    let same = match types {
+        Some([only]) => Some(only).filter(|only| {
+            only.image
+                .as_deref()
+                .is_some_and(|image| repository(image) == repository(reference))
+        }),
+        _ => None,
+    };
+    if types.is_some() && same.is_none() && arguments.name.is_none() {
+        let happens =
+            format!("`{name}` runs something else than this image, and would be replaced.");
+        let next = format!(
+            "choose another name with --name, or replace the application with `--name {name}`"
+        );
+        confirm::ask(&happens, name.as_str(), &doing, &next)?;
+    }
+    let port = arguments.port.or_else(|| same?.port);
+    let mut manifest = of_image(name.as_str(), reference, port).manifest;
+    if arguments
+        .auto_update
+        .unwrap_or_else(|| same.is_some_and(|same| same.auto_update))
+    {
+        manifest.push_str("        auto_update: true\n");
+    }
+    let failed = |error: std::io::Error| CommandError::file(&doing, &error);
+    let place = TemporaryDirectory::new().map_err(failed)?;
+    std::fs::write(place.path().join(MANIFEST_FILE), manifest).map_err(failed)?;
+    let arguments = DeployArguments {
+        directory: place.path().to_owned(),
+        image: Some(reference.to_owned()),
+        ..arguments.clone()
+    };
+    connection
+        .output
+        .result(&deploy(&connection, &arguments).await?, human)
+}
+
+/// The name of an image without its tag and its digest.
+fn repository(image: &str) -> &str {
+    let name = image.split(['@', ' ']).next().unwrap_or(image);
+    name.rsplit_once(':')
+        .filter(|(_, tag)| !tag.contains('/'))
+        .map_or(name, |(name, _)| name)
+}

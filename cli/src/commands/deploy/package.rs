@@ -1,0 +1,234 @@
+//! Packs and uploads a directory, and tells its owner about surprises in the package.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use common::application::{Program, VersionSpec};
+use common::assignment::PackageReference;
+use common::id::ApplicationName;
+use common::size::ByteSize;
+use package::{Contents, GitIgnored, LeftOut, PMIGNORE, PackError};
+use static_site::unclear_access;
+
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+use crate::projects::manifest::Manifest;
+use crate::projects::revision;
+use crate::projects::temporary::TemporaryFile;
+
+/// Packages up to this size are uploaded whole, without looking for the changes first.
+const SENT_WHOLE_BYTES: u64 = 128 * 1024;
+
+/// The largest notices about files that git ignores; smaller ones do not matter.
+const GIT_IGNORED_NAMED: usize = 3;
+
+/// The most notices about rules of a site; the site's log has all of them.
+const FORBIDDEN_NAMED: usize = 10;
+
+/// How nodes of the first release refuse packages that this release supports.
+const REFUSALS_OF_FIRST_RELEASE: [&str; 4] = [
+    "is a link that leads out of the package",
+    "uncompressed bytes for each compressed one",
+    "which is outside the packed directory",
+    "is a socket, pipe or device, which cannot be packed",
+];
+
+/// A packed directory, kept until it is dropped.
+pub(super) struct Package {
+    pub(super) reference: PackageReference,
+    pub(super) notices: Vec<String>,
+    file: TemporaryFile,
+}
+
+impl Package {
+    /// Packs a directory, and prints notices about missing files and probable mistakes.
+    pub(super) async fn of(
+        connection: &Connection,
+        directory: &Path,
+        manifest: &Manifest,
+        doing: &str,
+    ) -> Result<Self, CommandError> {
+        let progress = &connection.progress;
+        progress.spin("packing");
+        let source = directory.to_owned();
+        let has_manifest = manifest.reasons.is_empty();
+        let (contents, git_ignored) = blocking(doing, move || {
+            let contents = match has_manifest {
+                true => Contents::of_source(&source)?,
+                false => Contents::of_project(
+                    &source,
+                    &revision::listed_files(&source, &["--recurse-submodules"]),
+                )?,
+            };
+            let git_ignored = contents.git_ignored();
+            Ok((contents, git_ignored))
+        })
+        .await?;
+        let file = TemporaryFile::new().map_err(|error| {
+            CommandError::file(format!("{doing}: make a temporary file"), &error)
+        })?;
+        progress.begin_bytes("packing", contents.bytes());
+        let (target, position) = (file.path(), progress.position());
+        let packed = blocking(doing, move || contents.pack(&target, &position)).await?;
+        progress.clear();
+
+        let mut notices: Vec<String> = LeftOut::notice(&packed.left_out).into_iter().collect();
+        notices.extend(forbidden(directory, &manifest.checked.spec));
+        notices.extend(git_ignored.iter().take(GIT_IGNORED_NAMED).map(sent_anyway));
+        if !has_manifest {
+            let changed = revision::listed_files(
+                directory,
+                &["--modified", "--ignored", "--exclude-standard"],
+            );
+            let changed = changed
+                .iter()
+                .filter(|path| directory.join(path).exists())
+                .take(GIT_IGNORED_NAMED);
+            notices.extend(changed.map(|path| {
+                format!("{} is deployed with your changes, because git tracks it although .gitignore lists it", path.display())
+            }));
+        }
+        for notice in &notices {
+            progress.line(&format!("notice: {notice}"));
+        }
+        Ok(Self {
+            reference: packed.reference,
+            notices,
+            file,
+        })
+    }
+
+    /// Uploads the package. For a known application, only what is new is sent.
+    pub(super) async fn upload(
+        &self,
+        connection: &Connection,
+        application: &ApplicationName,
+        doing: &str,
+    ) -> Result<(), CommandError> {
+        let progress = &connection.progress;
+        if self.reference.size > SENT_WHOLE_BYTES
+            && self.upload_changes(connection, application).await
+        {
+            return Ok(());
+        }
+        progress.begin_bytes("uploading", self.reference.size);
+        connection
+            .client
+            .upload_package(&self.reference, &self.file.path(), &progress.position())
+            .await
+            .map_err(connection.failed(doing))?;
+        progress.clear();
+        Ok(())
+    }
+}
+
+impl Package {
+    /// Returns true if sending the changes was enough. After any failure, the whole package is sent.
+    async fn upload_changes(&self, connection: &Connection, name: &ApplicationName) -> bool {
+        let client = &connection.client;
+        let workspace = Some(&connection.workspace);
+        let known = client.applications(workspace, Some(name.as_str())).await;
+        let Some(application) = known.ok().and_then(|known| known.into_iter().next()) else {
+            return false;
+        };
+        connection.progress.spin("comparing");
+        let file = self.file.path();
+        let uploading = client.upload_changes(application.id, &self.reference, &file);
+        let is_enough = uploading.await.unwrap_or(false);
+        connection.progress.clear();
+        is_enough
+    }
+}
+
+/// Notices about paths that sites forbid to everyone, because their rules cannot be evaluated.
+fn forbidden(directory: &Path, spec: &VersionSpec) -> Vec<String> {
+    let types = spec.instance_types.iter();
+    let roots: BTreeSet<&str> = types
+        .filter_map(|one| match &one.runtime.program {
+            Program::Static { document_root } => Some(document_root.as_str()),
+            _ => None,
+        })
+        .collect();
+    let roots = roots.into_iter().map(|root| directory.join(root));
+    // Without the dot of `document_root: .`.
+    let roots = roots.map(|root| root.components().collect::<PathBuf>());
+    let notices = roots.flat_map(|root| unclear_access(&root));
+    notices.take(FORBIDDEN_NAMED).collect()
+}
+
+fn sent_anyway(ignored: &GitIgnored) -> String {
+    let files = match ignored.files {
+        1 => String::new(),
+        files => format!(", {files} files"),
+    };
+    format!(
+        "{} ({}{files}) is deployed although git ignores it; to leave it out, add `{}` to {PMIGNORE}",
+        ignored.path.display(),
+        ByteSize(ignored.bytes),
+        ignored.pattern,
+    )
+}
+
+async fn blocking<Done: Send + 'static>(
+    doing: &str,
+    work: impl FnOnce() -> Result<Done, PackError> + Send + 'static,
+) -> Result<Done, CommandError> {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(done) => done.map_err(|error| not_packed(doing, &error)),
+        Err(error) => Err(CommandError::new(code::FAILED, doing, error.to_string())),
+    }
+}
+
+fn not_packed(doing: &str, error: &PackError) -> CommandError {
+    let failure = CommandError::new(code::FILE, doing, host::error_chain(error));
+    match error {
+        PackError::Read { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
+            failure.next(format!(
+                "make it readable, or add it to {PMIGNORE} if the application does not need it"
+            ))
+        }
+        PackError::Write { source, .. } => {
+            let place = std::env::temp_dir();
+            let why = format!(
+                "could not write the package to {}: {source}",
+                place.display()
+            );
+            CommandError::new(code::FILE, doing, why)
+                .next("free some space there, or set TMPDIR to a directory with enough space")
+        }
+        _ if error.is_too_much() => failure.next(format!(
+            "list what the application does not need in {PMIGNORE}, one pattern per line"
+        )),
+        _ => failure,
+    }
+}
+
+/// Explains the refusal of a package that this release supports: some nodes have not been upgraded yet.
+pub(super) fn blame_older_release(error: CommandError) -> CommandError {
+    let mut refusals = REFUSALS_OF_FIRST_RELEASE.iter();
+    if !refusals.any(|words| error.why.contains(words)) {
+        return error;
+    }
+    error.next(format!(
+        "upgrade the nodes with an older version of pm, which does not support this, or add it to {PMIGNORE}"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_of_a_node_that_is_not_upgraded_names_that() {
+        let next = |why: &str| {
+            let error = CommandError::new(code::JOB_FAILED, "deploy `shop`", why).next("`pm why`");
+            blame_older_release(error).next.clone().unwrap()
+        };
+
+        let refused = "step `register` failed (package_refused): the package is refused: \
+                       `.venv/bin/python3` is a link that leads out of the package";
+        assert!(next(refused).starts_with("upgrade the nodes"));
+        assert_eq!(next("the package is damaged"), "`pm why`");
+    }
+}

@@ -1,0 +1,71 @@
+//! `pm deploy --rebuild` and `--pull`: builds the source that the cluster has of the current version.
+
+use common::api::applications::{REBUILD, RebuildRequest};
+use common::id::ApplicationName;
+
+use super::{DeployArguments, StartedDeployment, deploying, human, read_manifest, see_through};
+use crate::connection::Connection;
+use crate::connection::access::GlobalArguments;
+use crate::connection::queue::in_turn;
+use crate::error::{CommandError, code};
+
+pub(super) async fn run(
+    arguments: &DeployArguments,
+    global: &GlobalArguments,
+) -> Result<(), CommandError> {
+    let name = application(arguments)?;
+    let connection = &Connection::to_workspace(global).await?;
+    let doing = format!("build `{name}` again");
+    let before = connection.application(&name).await?;
+    let request = RebuildRequest {
+        clean: arguments.clean,
+        pull: arguments.pull,
+        promote: !arguments.no_promote,
+    };
+    let send = async || {
+        connection
+            .change(&REBUILD, before.id, &request, &doing)
+            .await
+    };
+    let started = in_turn(connection, &name, send).await;
+    let started = match (started, before.current) {
+        (Err(error), Some(version)) if error.code == code::UNCHANGED => {
+            let result = serde_json::json!({ "application": name, "version": version, "job": null, "urls": before.urls });
+            return connection.output.result(&result, |_| {
+                format!("Nothing has changed: release {version} has the newest images.")
+            });
+        }
+        (started, _) => started?,
+    };
+    connection
+        .progress
+        .line("building the source of the current release again; no files are sent");
+    let deployed = see_through(
+        connection,
+        arguments,
+        StartedDeployment {
+            application: &name,
+            started: &started,
+            before: Some(&before),
+        },
+        &doing,
+    )
+    .await?;
+    connection.output.result(&deployed, human)
+}
+
+/// The application that the arguments name. A word without a slash is its name, even if a directory has it too.
+fn application(arguments: &DeployArguments) -> Result<ApplicationName, CommandError> {
+    let word = arguments
+        .directory
+        .to_str()
+        .filter(|word| !word.starts_with('.'));
+    let named = word.and_then(|word| ApplicationName::parse(word).ok());
+    match arguments.name.clone().or(named) {
+        Some(name) => Ok(name),
+        None => Ok(read_manifest(arguments, &deploying(&arguments.directory))?
+            .checked
+            .spec
+            .application),
+    }
+}

@@ -1,0 +1,129 @@
+//! Finds the manifest of a deployment. A project without one is read twice: first alone, to find its name and its
+//! faults, and then with what the cluster can run and how it has built the application so far.
+
+use common::api::{ApplicationView, runtimes};
+use project::Approach;
+
+use super::{DeployArguments, deploying, find};
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+use crate::projects::manifest::{self, Manifest, RecognitionOptions};
+
+pub(super) fn read_manifest(
+    arguments: &DeployArguments,
+    doing: &str,
+) -> Result<Manifest, CommandError> {
+    let directory = &arguments.directory;
+    if directory.is_file() {
+        let why = format!("{} is a file", directory.display());
+        return Err(CommandError::new(code::FILE, doing, why)
+            .next("name its directory, and use --manifest for a manifest with another name"));
+    }
+    let path = arguments.manifest.as_ref().unwrap_or(directory);
+    if let Some(alias) = &arguments.alias
+        && (arguments.manifest.is_some() || manifest::find(doing, directory)?.is_some())
+    {
+        return manifest::read(doing, path, None)?.renamed(alias, doing);
+    }
+    match arguments.approach.chosen() {
+        Some(_)
+            if arguments.manifest.is_some() || directory.join(manifest::MANIFEST_FILE).exists() =>
+        {
+            Err(CommandError::new(
+                code::USAGE,
+                doing,
+                "--compose and --dockerfile are for projects without a manifest",
+            ))
+        }
+        Some(approach) => manifest::take(
+            doing,
+            directory,
+            arguments.name.as_ref(),
+            RecognitionOptions {
+                runtimes: &[],
+                approach,
+            },
+        ),
+        None => manifest::read(doing, path, arguments.name.as_ref()).or_else(|error| {
+            // An existing application may not be built from the files that fit best. `fit_runtimes` finds out.
+            if arguments.manifest.is_some() || !matches!(manifest::find(doing, directory), Ok(None))
+            {
+                return Err(error);
+            }
+            manifest::take(
+                doing,
+                directory,
+                arguments.name.as_ref(),
+                RecognitionOptions {
+                    runtimes: &[],
+                    approach: Approach::Language,
+                },
+            )
+            .map_err(|_| error)
+        }),
+    }
+}
+
+/// Recognizes a project without a manifest again, with the versions of languages that the cluster has.
+pub(super) async fn fit_runtimes(
+    connection: &Connection,
+    arguments: &DeployArguments,
+    manifest: Manifest,
+) -> Result<Manifest, CommandError> {
+    if manifest.reasons.is_empty() {
+        return Ok(manifest);
+    }
+    let doing = deploying(&arguments.directory);
+    let runtimes = connection.get(&runtimes::LIST, (), &doing).await?;
+    let before = find(connection, &manifest.checked.spec.application).await?;
+    let approach = arguments
+        .approach
+        .chosen()
+        .unwrap_or_else(|| approach_of(before.as_ref()));
+    manifest::take(
+        &doing,
+        &manifest.path,
+        arguments.name.as_ref(),
+        RecognitionOptions {
+            runtimes: &runtimes,
+            approach,
+        },
+    )
+}
+
+/// The way in which an application has been built so far.
+fn approach_of(application: Option<&ApplicationView>) -> Approach {
+    let used = application.and_then(|one| {
+        one.versions
+            .iter()
+            .find(|version| Some(version.number) == one.current.or(one.previous))
+    });
+    let Some(types) = used.map(|version| &version.instance_types) else {
+        return Approach::Best;
+    };
+    if types.iter().any(|one| one.interpolates) {
+        Approach::Compose
+    } else if types.iter().any(|one| one.image.is_some()) {
+        Approach::Dockerfile
+    } else if types.iter().any(|one| one.port.is_some()) {
+        Approach::LanguageWithPort
+    } else {
+        Approach::Language
+    }
+}
+
+/// Prints what was concluded from the project's files, and the notices about the manifest.
+pub(super) fn tell_conclusions(connection: &Connection, manifest: &Manifest) {
+    if !manifest.reasons.is_empty() {
+        let line = "no manifest.yml, so the settings come from the project's own files (`pm init` writes them to a manifest):";
+        connection.progress.line(line);
+    }
+    for reason in &manifest.reasons {
+        connection.progress.line(&format!("  {reason}"));
+    }
+    for notice in &manifest.checked.notices {
+        connection
+            .progress
+            .line(&manifest::notice_line(&manifest.path, notice));
+    }
+}

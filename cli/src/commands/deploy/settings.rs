@@ -1,0 +1,92 @@
+//! Turns the `.env` files of a compose project into secret settings, before its first deployment.
+//!
+//! Later deployments change no setting: the files on a developer's machine may be older, or for development.
+
+use common::api::ApplicationView;
+use common::api::settings::{CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter};
+use common::id::InstanceTypeName;
+use project::ComposeSettings;
+
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+use crate::projects::manifest::Manifest;
+use crate::terminal::suggestion::typed_in;
+
+/// Imports the values that a new application lacks, and names the variables that still have none.
+pub(super) async fn import(
+    connection: &Connection,
+    manifest: &Manifest,
+    before: Option<&ApplicationView>,
+    doing: &str,
+) -> Result<(), CommandError> {
+    let (name, wanted) = (&manifest.checked.spec.application, &manifest.settings);
+    if *wanted == ComposeSettings::default() {
+        return Ok(());
+    }
+    let known = match before {
+        Some(view) => {
+            connection
+                .client
+                .get(&LIST, view.id, &SettingFilter::default())
+                .await
+        }
+        None => Ok(Vec::new()),
+    };
+    let known = known.map_err(connection.failed(doing))?;
+    let is_new = |name: &&String| known.iter().all(|setting| setting.name.as_str() != *name);
+    let typed = typed_in(name.as_str(), &connection.workspace);
+    check_required(wanted.required.iter().filter(is_new), &typed, doing)?;
+    let values = wanted.values.iter().filter(|((_, name), _)| is_new(&name));
+    let mut missing: Vec<&str> = wanted
+        .missing
+        .iter()
+        .filter(is_new)
+        .map(String::as_str)
+        .collect();
+    let mut changes = Vec::new();
+    for ((instance_type, name), value) in values {
+        let is_first = before.is_none_or(|view| view.current.is_none());
+        let Some(name) = name.parse().ok().filter(|_| is_first) else {
+            missing.push(name);
+            continue;
+        };
+        let instance_type = instance_type
+            .as_deref()
+            .and_then(|name| InstanceTypeName::parse(name).ok());
+        changes.push(SettingChange {
+            name,
+            instance_type,
+            value: Some(value.clone()),
+            is_secret: true,
+        });
+    }
+    if !missing.is_empty() {
+        let names = missing.join(" ");
+        connection.progress.line(&format!("notice: the compose file uses variables that are not set; `pm env set {typed} {names}` sets them"));
+    }
+    if !changes.is_empty() {
+        connection.progress.line(&format!("notice: the values in the compose file's `.env` files become secret settings: `pm env list {typed}`"));
+        let request = ChangeSettings {
+            workspace: connection.workspace.clone(),
+            application: name.clone(),
+            changes,
+        };
+        connection.change(&CHANGE, (), &request, doing).await?;
+    }
+    Ok(())
+}
+
+/// Refuses a deployment if required variables have no value.
+fn check_required<'a>(
+    names: impl Iterator<Item = &'a String>,
+    typed: &str,
+    doing: &str,
+) -> Result<(), CommandError> {
+    let names: Vec<&str> = names.map(String::as_str).collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+    let why = format!("the compose file requires a value for {}", names.join(", "));
+    Err(CommandError::new(code::FILE, doing, why)
+        .next(format!("run `pm env set {typed} {}`", names.join(" "))))
+}

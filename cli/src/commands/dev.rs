@@ -1,0 +1,419 @@
+//! `pm dev`: runs a whole cluster in one process, in the foreground.
+//!
+//! ```text
+//! lock the data directory ─► start the roles ─► log in ─► deploy ─► wait for a signal
+//! ```
+
+mod isolation;
+mod probe;
+mod trust;
+
+use std::io::IsTerminal as _;
+use std::path::{Path, PathBuf};
+
+use agent::dev::{Addresses, DataDirectory, RunningNode, Settings};
+use agent::process::{self, Ending, Signals};
+use agent::{NodeSettings, PortRange, Roles, applications};
+use clap::{Args, ValueHint};
+
+use super::agent::stop_applications;
+use super::console;
+use super::deploy::{DeployArguments, DeployOutput, deploy};
+use crate::configuration::flags::SandboxArguments;
+use crate::connection::Connection;
+use crate::connection::access::{Access, GlobalArguments};
+use crate::connection::credentials::{Login, Logins};
+use crate::error::CommandError;
+use crate::terminal::output::Output;
+use crate::terminal::progress::{Progress, write_stderr};
+use crate::terminal::suggestion::typed_in;
+use crate::terminal::{browser, value};
+
+/// Arguments of `pm dev`.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+Ctrl-C stops the cluster and the applications. If the cluster ends in any other way (SIGTERM, a crash, kill -9),
+the applications keep running, and `pm dev` in the same directory takes them over again; `pm dev --stop` stops
+them.
+With --format json, stdout has one object with the addresses once the cluster is up and, with --deploy, a second
+one with what was deployed.
+The limit on open files is raised as far as the system allows; applications inherit it.")]
+pub(crate) struct DevArguments {
+    /// Deploy this directory once the cluster is up, and print its URL.
+    #[arg(long, value_name = "DIR", value_parser = value::path(), value_hint = ValueHint::DirPath)]
+    deploy: Option<PathBuf>,
+    /// The data directory; created if it does not exist.
+    #[arg(long, value_name = "DIR", default_value = ".paasmaker", value_parser = value::path(), value_hint = ValueHint::DirPath)]
+    data_dir: PathBuf,
+    /// Do not open the console in the browser.
+    #[arg(long)]
+    no_browser: bool,
+    /// The port of the API on 127.0.0.1; 0 chooses a free one.
+    #[arg(long, value_name = "PORT", default_value_t = 4250, value_parser = value::port)]
+    api_port: u16,
+    /// The port of the router on 127.0.0.1; 0 chooses a free one.
+    #[arg(long, value_name = "PORT", default_value_t = 4253, value_parser = value::port)]
+    router_port: u16,
+    /// Serve https too, with certificates that the cluster signs itself.
+    #[arg(long)]
+    tls: bool,
+    /// The https port of the router on 127.0.0.1; 0 chooses a free one.
+    #[arg(long, value_name = "PORT", default_value_t = 4254, requires = "tls", value_parser = value::port)]
+    https_port: u16,
+    /// Serve SSH on this port of 127.0.0.1.
+    #[arg(long, value_name = "PORT", value_parser = value::port)]
+    ssh_port: Option<u16>,
+    /// The range of ports for instances.
+    ///
+    /// Keep it below 32768, so that no outgoing connection can take one of these ports.
+    #[arg(long, value_name = "FIRST-LAST", default_value = "20000-23999")]
+    instance_ports: PortRange,
+    /// The domain that generated hostnames end with; fixed by the first start in a data directory.
+    #[arg(long, value_name = "HOSTNAME", default_value = "localhost")]
+    cluster_hostname: String,
+    /// A tag of the machine, for placement and PM_METADATA; may be repeated.
+    #[arg(long = "tag", value_name = "KEY=VALUE", value_delimiter = ',')]
+    tags: Vec<agent::NodeTag>,
+    /// The zone of the machine, for placement.
+    #[arg(long)]
+    zone: Option<String>,
+    /// How long the previous release stays warm after a switch, in seconds; fixed by the first start.
+    #[arg(long, value_name = "SECONDS", hide = true)]
+    watch_window: Option<u64>,
+    #[command(flatten)]
+    sandboxes: SandboxArguments,
+    /// Print log entries of level info too.
+    ///
+    /// By default, only warnings are printed; the file pm.log in the data directory has everything.
+    #[arg(long)]
+    verbose: bool,
+    /// Stop the applications that still run from the data directory, and exit.
+    #[arg(long, conflicts_with = "deploy")]
+    stop: bool,
+}
+
+/// What fails when a role ends.
+const DOING: &str = "keep the cluster running";
+
+/// Runs the cluster until a signal arrives, or stops the applications of an earlier one.
+pub(crate) fn run(arguments: &DevArguments, global: &GlobalArguments) -> Result<(), CommandError> {
+    if arguments.stop {
+        let data = DataDirectory::lock_existing(&arguments.data_dir)?;
+        return stop_applications(&data, Output::new(global.format));
+    }
+    let data = DataDirectory::lock(&arguments.data_dir)?;
+    process::run(
+        &data.log(),
+        arguments.verbose,
+        foreground(arguments, global, &data),
+    )
+}
+
+fn settings(arguments: &DevArguments, data: &DataDirectory) -> Settings {
+    Settings {
+        api_port: arguments.api_port,
+        router_port: arguments.router_port,
+        https_port: arguments.tls.then_some(arguments.https_port),
+        ssh_port: arguments.ssh_port,
+        instance_ports: arguments.instance_ports.clone(),
+        cluster_hostname: arguments.cluster_hostname.clone(),
+        watch_window: arguments.watch_window,
+        tags: arguments
+            .tags
+            .iter()
+            .map(|tag| (tag.key.clone(), tag.value.clone()))
+            .collect(),
+        manual: crate::embedded_manual::MANUAL,
+        zone: arguments.zone.clone(),
+        sandboxes: NodeSettings::from(arguments.sandboxes.clone())
+            .sandboxes(vec![data.path().to_owned()]),
+    }
+}
+
+async fn foreground(
+    arguments: &DevArguments,
+    global: &GlobalArguments,
+    data: &DataDirectory,
+) -> Result<(), CommandError> {
+    let mut signals = Signals::listen()?;
+    let output = Output::new(global.format);
+    let mut roles = Roles::new();
+    let settings = settings(arguments, data);
+    let started = tokio::select! {
+        node = RunningNode::start(&settings, data, &mut roles) => node.map(Ok),
+        ending = signals.next() => Ok(Err(ending)),
+    };
+    #[cfg(test)]
+    roles.watch("faulty role", tokio::spawn(tests::panic()));
+    let node = match started {
+        Ok(Ok(node)) => node,
+        // Applications of an earlier process may be running, and a heart that has started may have started more.
+        Ok(Err(ending)) => return end(ending, roles, data, output, &mut signals).await,
+        Err(error) => {
+            roles.abandon().await;
+            return Err(error.into());
+        }
+    };
+    if let Err(error) = log_in(&node) {
+        // The cluster is usable without a login: PM_URL and PM_TOKEN do the same.
+        write_stderr(error.human().trim_end());
+    }
+    if arguments.tls {
+        trust::certify(&node, data.path()).await?;
+    }
+    // From here on, programs that wait for the port can run `pm`.
+    node.port.ready();
+    // Written last: programs that wait for this file expect everything else to be ready.
+    if let Err(error) = data.keep_addresses(&node.addresses) {
+        // Not fatal either. The disk may be full, and freeing space takes a running cluster.
+        write_stderr(CommandError::from(error).human().trim_end());
+    }
+    announce(&node.addresses, data.path(), output)?;
+
+    let first = {
+        let access = Access::plain(&node.addresses.api, &node.administrator_token);
+        let connection = Connection::to(access, global.workspace.clone(), output)?;
+        show_console(arguments, &connection).await;
+        let router = node.addresses.router.clone();
+        let work = first_deployment(arguments, &connection, &router);
+        tokio::select! {
+            // Ctrl-C stops the whole cluster, not only the wait for the deployment.
+            biased;
+            ending = signals.next() => Ok(Some(ending)),
+            result = work => result.map(|()| None),
+            failure = roles.failure(DOING) => Err(failure.into()),
+        }
+    };
+    let outcome = match first {
+        Ok(None) => tokio::select! {
+            ending = signals.next() => Ok(ending),
+            failure = roles.failure(DOING) => Err(failure.into()),
+        },
+        Ok(Some(ending)) => Ok(ending),
+        Err(error) => Err(error),
+    };
+    match outcome {
+        Ok(ending) => end(ending, roles, data, output, &mut signals).await,
+        Err(error) => {
+            roles.abandon().await;
+            Err(error)
+        }
+    }
+}
+
+/// Opens the console if a person is at the terminal.
+async fn show_console(arguments: &DevArguments, connection: &Connection) {
+    let is_watched = !connection.output.is_json() && std::io::stderr().is_terminal();
+    if is_watched && !arguments.no_browser && browser::is_here() {
+        let url = console::local(&connection.url);
+        console::open_signed_in(&connection.client, &url).await;
+    }
+}
+
+/// Deploys the directory of `--deploy`. After a failure, the cluster keeps running, so that the user can fix it.
+async fn first_deployment(
+    arguments: &DevArguments,
+    connection: &Connection,
+    router: &str,
+) -> Result<(), CommandError> {
+    isolation::warn_without_sandboxes(connection).await;
+    let output = connection.output;
+    let Some(directory) = &arguments.deploy else {
+        return Ok(());
+    };
+    let request = DeployArguments {
+        directory: directory.clone(),
+        ..DeployArguments::default()
+    };
+    let answered = async {
+        let deployed = deploy(connection, &request).await?;
+        // Workers have no URL. Anything else gets one request, as from a browser.
+        let status = match deployed.urls.first() {
+            Some(url) => Some(probe::ask(router, url).await.map_err(|error| {
+                error.next(format!(
+                    "`pm why {}` explains its state",
+                    typed_in(deployed.application.as_str(), &connection.workspace)
+                ))
+            })?),
+            None => None,
+        };
+        Ok::<_, CommandError>((deployed, status))
+    };
+    match answered.await {
+        Ok((deployed, status)) => output.result(&deployed, |deployed| answers(deployed, status)),
+        Err(error) => {
+            let text = if output.is_json() {
+                error.json()
+            } else {
+                error.human()
+            };
+            write_stderr(text.trim_end());
+            let next = "The cluster is still running: correct the problem, and run `pm deploy`.";
+            connection.progress.line(next);
+            Ok(())
+        }
+    }
+}
+
+fn answers(deployed: &DeployOutput, status: Option<u16>) -> String {
+    let DeployOutput {
+        version,
+        application,
+        ..
+    } = deployed;
+    match status {
+        None => format!("Release {version} of `{application}` is running, without a hostname."),
+        Some(status) => format!(
+            "Release {version} of `{application}` answers (status {status}):\n{}",
+            deployed.urls.join("\n")
+        ),
+    }
+}
+
+fn log_in(node: &RunningNode) -> Result<(), CommandError> {
+    let mut logins = Logins::load()?;
+    let before = logins.choose(
+        &node.addresses.api,
+        Some(Login::new(node.administrator_token.clone(), None)),
+    );
+    logins.save()?;
+    if let Some(before) = before {
+        write_stderr(&format!(
+            "You are now logged in to this cluster; `pm login {before}` switches back to the previous one."
+        ));
+    }
+    Ok(())
+}
+
+fn announce(addresses: &Addresses, data: &Path, output: Output) -> Result<(), CommandError> {
+    if output.is_json() {
+        return output.result(addresses, |_| String::new());
+    }
+    let https = addresses.https.as_ref().map_or_else(String::new, |https| {
+        let root = data.join(trust::FILE);
+        format!("Https   {https}, once browsers trust {}\n", root.display())
+    });
+    write_stderr(&format!(
+        "Console {}/ (`pm console` opens it signed in)\nAPI     {}\nRouter  {}\n{https}Data    {}\nCtrl-C ends the cluster and stops the applications.",
+        console::local(&addresses.api),
+        addresses.api,
+        addresses.router,
+        data.display()
+    ));
+    Ok(())
+}
+
+async fn end(
+    ending: Ending,
+    roles: Roles,
+    data: &DataDirectory,
+    output: Output,
+    signals: &mut Signals,
+) -> Result<(), CommandError> {
+    let ended = roles.stop().await.map_err(CommandError::from);
+    // Runs even if a role failed, because nothing else would stop the applications later.
+    end_applications(ending, data, output, signals)
+        .await
+        .and(ended)
+}
+
+async fn end_applications(
+    ending: Ending,
+    data: &DataDirectory,
+    output: Output,
+    signals: &mut Signals,
+) -> Result<(), CommandError> {
+    let progress = Progress::new(output);
+    let running = applications::running(&data.role("heart"));
+    if running.is_empty() {
+        return Ok(());
+    }
+    let left = || {
+        progress.line(&format!(
+            "{} application processes keep running; `pm dev` takes them over again, `pm dev --stop` stops them.",
+            running.len()
+        ));
+    };
+    match ending {
+        Ending::Terminate => left(),
+        Ending::Interrupt => {
+            progress.line(&format!(
+                "Stopping {} application processes (Ctrl-C again leaves them running) …",
+                running.len()
+            ));
+            tokio::select! {
+                stopped = applications::stop(&running) => stopped?,
+                _ = signals.next() => left(),
+            }
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead as _, BufReader};
+    use std::process::{Command, Stdio};
+    use std::time::{Duration, Instant};
+
+    use clap::Parser as _;
+
+    use super::*;
+    use crate::command_line::{Arguments, Verb};
+
+    /// The variable with the data directory of the process that panics.
+    const DATA: &str = "PM_TEST_PANIC_DATA";
+    const SAID: &str = "a role has a fault";
+
+    /// An extra role, for the `pm dev` that a test runs.
+    pub(super) fn panic() -> impl Future<Output = Result<(), std::convert::Infallible>> {
+        std::future::poll_fn(|_| panic!("{SAID}"))
+    }
+
+    /// Runs as the process whose role panics: this test's program, started again with a data directory.
+    fn be_a_dev_whose_role_panics(data: &str) {
+        let typed = [
+            "pm",
+            "dev",
+            "--api-port=0",
+            "--router-port=0",
+            "--instance-ports=21000-21001",
+        ];
+        let typed = typed.into_iter().chain(["--data-dir", data]);
+        let arguments = Arguments::parse_from(typed);
+        let Verb::Dev(verb) = &arguments.verb else {
+            unreachable!("`pm dev` was typed")
+        };
+        run(verb, &arguments.global).unwrap();
+    }
+
+    #[test]
+    fn a_role_that_panics_ends_the_process_within_a_second() {
+        if let Ok(data) = std::env::var(DATA) {
+            return be_a_dev_whose_role_panics(&data);
+        }
+        let directory = tempfile::tempdir().unwrap();
+        let mut child = Command::new(std::env::current_exe().unwrap())
+            .args(["--exact", "--nocapture"])
+            .arg("dev::tests::a_role_that_panics_ends_the_process_within_a_second")
+            .env(DATA, directory.path().join("data"))
+            // Resolving a backtrace takes seconds in a debug build.
+            .env("RUST_BACKTRACE", "0")
+            .env("XDG_CONFIG_HOME", directory.path())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let said = BufReader::new(child.stderr.take().unwrap())
+            .lines()
+            .map_while(Result::ok)
+            .any(|line| line.contains(SAID));
+        let panicked = Instant::now();
+
+        let status = child.wait().unwrap();
+
+        assert!(said);
+        assert_eq!(status.code(), Some(101));
+        testing::check_speed("the exit", panicked.elapsed(), Duration::from_secs(1));
+    }
+}

@@ -1,0 +1,200 @@
+//! `pm domain`: the hostnames of an application.
+
+use clap::Subcommand;
+use common::api::NoQuery;
+use common::api::domains::{
+    ADD, AddDomain, CHECK, DomainChecked, DomainSource, DomainView, LIST, REMOVE,
+};
+use common::id::{ApplicationName, HostPattern, InstanceTypeName};
+
+use crate::connection::Connection;
+use crate::error::CommandError;
+use crate::terminal::output::{in_future, table};
+use crate::terminal::suggestion::typed_application;
+use crate::terminal::value;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum DomainVerb {
+    /// List an application's domains, with their certificates.
+    List {
+        /// The application.
+        application: ApplicationName,
+    },
+    /// Add a domain to an application, besides those of its manifest.
+    Add {
+        /// The application.
+        application: ApplicationName,
+        /// The hostname, or a wildcard such as '*.example.com'.
+        #[arg(value_parser = value::hostname)]
+        domain: HostPattern,
+        /// The instance type that answers [default: the only one that can, or web].
+        #[arg(long = "type", value_name = "TYPE")]
+        instance_type: Option<InstanceTypeName>,
+        /// Redirect its requests to the same path at this hostname.
+        #[arg(long, value_name = "HOSTNAME", value_parser = value::hostname)]
+        redirect_to: Option<HostPattern>,
+    },
+    /// Check whether a hostname leads to the cluster's routers, and what is missing.
+    Check {
+        /// The application.
+        application: ApplicationName,
+        /// The hostname.
+        #[arg(value_parser = value::hostname)]
+        domain: HostPattern,
+    },
+    /// Remove a domain from an application.
+    Remove {
+        /// The application.
+        application: ApplicationName,
+        /// The hostname.
+        #[arg(value_parser = value::hostname)]
+        domain: HostPattern,
+    },
+}
+
+pub(crate) async fn run(connection: &Connection, verb: &DomainVerb) -> Result<(), CommandError> {
+    match verb {
+        DomainVerb::List { application } => list(connection, application).await,
+        DomainVerb::Add {
+            application,
+            domain,
+            instance_type,
+            redirect_to,
+        } => {
+            let wanted = AddDomain {
+                instance_type: instance_type.clone(),
+                redirect_to: redirect_to.clone(),
+            };
+            add(connection, application, domain, wanted).await
+        }
+        DomainVerb::Check {
+            application,
+            domain,
+        } => {
+            let checked = check(connection, application, domain).await?;
+            connection
+                .output
+                .result(&checked, |checked| leads(domain, checked))
+        }
+        DomainVerb::Remove {
+            application,
+            domain,
+        } => {
+            let view = connection.application(application).await?;
+            let target = (view.id, domain.clone());
+            connection
+                .change(&REMOVE, target, &(), &format!("remove `{domain}`"))
+                .await?;
+            let nothing = serde_json::json!({});
+            connection.output.result(&nothing, |_| {
+                format!("Removed `{domain}` from `{application}`.")
+            })
+        }
+    }
+}
+
+async fn list(connection: &Connection, application: &ApplicationName) -> Result<(), CommandError> {
+    let view = connection.application(application).await?;
+    let domains = connection
+        .get(
+            &LIST,
+            view.id,
+            &format!("list the domains of `{application}`"),
+        )
+        .await?;
+    connection
+        .output
+        .result(&domains, |domains| in_words(domains))
+}
+
+/// Warns about domains that lead nowhere since a deployment removed their instance type.
+pub(crate) async fn tell_unanswered(connection: &Connection, application: &ApplicationName) {
+    // The deployment itself has succeeded, so failures of this extra check are ignored.
+    let Ok(view) = connection.application(application).await else {
+        return;
+    };
+    let Ok(domains) = connection.client.get(&LIST, view.id, &NoQuery {}).await else {
+        return;
+    };
+    for domain in domains.iter().filter(|domain| domain.is_unanswered) {
+        connection.progress.line(&format!(
+            "`{name}` leads nowhere, because the application has no instance type `{}` now; choose another with `pm domain add {} {name} --type TYPE`",
+            domain.instance_type,
+            typed_application(&view),
+            name = domain.name
+        ));
+    }
+}
+
+async fn add(
+    connection: &Connection,
+    application: &ApplicationName,
+    domain: &HostPattern,
+    wanted: AddDomain,
+) -> Result<(), CommandError> {
+    let view = connection.application(application).await?;
+    let target = (view.id, domain.clone());
+    connection
+        .change(&ADD, target, &wanted, &format!("add `{domain}`"))
+        .await?;
+    // The domain is kept, wherever it leads now.
+    let checked = check(connection, application, domain).await;
+    let checked = checked.unwrap_or_else(|_| DomainChecked {
+        routers: Vec::new(),
+        addresses: Vec::new(),
+        missing: Some(format!(
+            "a successful check; repeat it with `pm domain check {} {domain}`",
+            typed_application(&view)
+        )),
+    });
+    connection.output.result(&checked, |checked| {
+        format!(
+            "`{domain}` belongs to `{application}`. {}",
+            leads(domain, checked)
+        )
+    })
+}
+
+async fn check(
+    connection: &Connection,
+    application: &ApplicationName,
+    domain: &HostPattern,
+) -> Result<DomainChecked, CommandError> {
+    let view = connection.application(application).await?;
+    let target = (view.id, domain.clone());
+    let checked = connection.client.change(&CHECK, target, &(), None).await;
+    checked.map_err(connection.failed(format!("check `{domain}`")))
+}
+
+fn leads(domain: &HostPattern, checked: &DomainChecked) -> String {
+    checked.missing.as_ref().map_or_else(
+        || format!("It leads to a router: http://{domain} answers."),
+        |missing| format!("Still missing: {missing}."),
+    )
+}
+
+fn in_words(domains: &[DomainView]) -> String {
+    let rows = domains.iter().map(|domain| {
+        let source = match domain.source {
+            DomainSource::Cluster => "the cluster",
+            DomainSource::Manifest => "its manifest",
+            DomainSource::Added => "`pm domain add`",
+        };
+        let certificate = match (domain.certified_until, &domain.failure) {
+            (Some(until), None) => in_future(until),
+            (Some(until), Some(why)) => format!("{}; no newer one: {why}", in_future(until)),
+            (None, Some(why)) => format!("none: {why}"),
+            (None, None) => "none".to_owned(),
+        };
+        vec![
+            domain.name.clone(),
+            domain.redirect_to.as_ref().map_or_else(
+                || domain.instance_type.to_string(),
+                |target| format!("redirect to {target}"),
+            ),
+            source.to_owned(),
+            certificate,
+        ]
+    });
+    table(&["DOMAIN", "TYPE", "FROM", "CERTIFICATE"], rows)
+}

@@ -1,0 +1,221 @@
+//! `pm env`: the variables of an application, separate from its code.
+
+mod file;
+mod pull;
+mod set;
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, ValueHint};
+use common::api::settings::{
+    CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter, SettingView, overrides_in_words,
+};
+use common::id::{ApplicationName, InstanceTypeName};
+use common::secret::Secret;
+use common::settings::VariableName;
+use pacemaker_client::dotenv;
+
+use super::job::finish;
+use crate::connection::queue::in_turn;
+use crate::connection::{Connection, new_application};
+use crate::error::CommandError;
+use crate::terminal::output::table;
+use crate::terminal::suggestion::typed_in;
+use crate::terminal::value;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum EnvVerb {
+    /// List an application's variables and their sources, without the values of secrets.
+    List {
+        /// The application.
+        application: ApplicationName,
+    },
+    /// Set variables, all in one release.
+    Set(set::SetArguments),
+    /// Remove settings; the manifest's `env` applies again.
+    Unset {
+        /// The application.
+        application: ApplicationName,
+        /// The names of the variables.
+        #[arg(required = true)]
+        names: Vec<VariableName>,
+        #[command(flatten)]
+        target: SettingTarget,
+    },
+    /// Set all variables of a `.env` file or a JSON object, as secrets.
+    Import {
+        /// The application; it need not be deployed yet.
+        application: ApplicationName,
+        /// The file, or `-` for standard input.
+        #[arg(default_value = ".env", value_parser = value::path(), value_hint = ValueHint::FilePath)]
+        file: PathBuf,
+        /// Leave out these variables.
+        #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+        except: Vec<String>,
+        /// Let `pm env list` and `pm env export` show the values.
+        #[arg(long)]
+        plain: bool,
+        #[command(flatten)]
+        target: SettingTarget,
+    },
+    /// Write all variables of an application to a file, with secrets, and with tunnels to its databases.
+    Pull(pull::PullArguments),
+    /// Print the settings as a `.env` file, without the secrets.
+    Export {
+        /// The application.
+        application: ApplicationName,
+    },
+}
+
+/// Which instances the settings are for, and whether to wait.
+#[derive(Debug, Args)]
+pub(crate) struct SettingTarget {
+    /// Only for this instance type.
+    #[arg(long = "type", value_name = "TYPE")]
+    instance_type: Option<InstanceTypeName>,
+    /// Return immediately instead of waiting for the release.
+    #[arg(long)]
+    detach: bool,
+}
+
+pub(crate) async fn run(connection: &Connection, verb: &EnvVerb) -> Result<(), CommandError> {
+    match verb {
+        EnvVerb::List { application } => {
+            // Programs expect only settings, which they can unset.
+            let filter = SettingFilter {
+                release: None,
+                inherited: (!connection.output.is_json()).then_some(true),
+            };
+            let settings = list(connection, application, &filter).await?;
+            connection.output.result(&settings, |all| in_words(all))
+        }
+        EnvVerb::Export { application } => export(connection, application).await,
+        EnvVerb::Set(arguments) => set::run(connection, arguments).await,
+        EnvVerb::Pull(arguments) => pull::run(connection, arguments).await,
+        EnvVerb::Unset {
+            application,
+            names,
+            target,
+        } => {
+            let changes = names.iter().map(|name| SettingChange {
+                name: name.clone(),
+                instance_type: target.instance_type.clone(),
+                value: None,
+                is_secret: false,
+            });
+            change(connection, application, changes.collect(), target).await
+        }
+        EnvVerb::Import {
+            application,
+            file,
+            except,
+            plain,
+            target,
+        } => {
+            let variables = file::read(connection, file, except)?.variables;
+            let changes = variables.into_iter().map(|(name, value)| SettingChange {
+                name,
+                instance_type: target.instance_type.clone(),
+                value: Some(Secret::new(value)),
+                is_secret: !plain,
+            });
+            new_application::mention(connection, application).await;
+            change(connection, application, changes.collect(), target).await
+        }
+    }
+}
+
+/// The settings of a release, or the current ones.
+pub(crate) async fn list(
+    connection: &Connection,
+    name: &ApplicationName,
+    filter: &SettingFilter,
+) -> Result<Vec<SettingView>, CommandError> {
+    let application = connection.application(name).await?.id;
+
+    let asked = connection.client.get(&LIST, application, filter).await;
+    asked.map_err(connection.failed(format!("list the settings of `{name}`")))
+}
+
+/// A table of settings, without the values of secrets.
+pub(crate) fn in_words(settings: &[SettingView]) -> String {
+    let rows = settings.iter().map(|one| row(one, settings));
+    table(&["NAME", "FOR", "VALUE", "SOURCE"], rows)
+}
+
+fn row(setting: &SettingView, all: &[SettingView]) -> Vec<String> {
+    let kind = setting.instance_type.as_ref();
+    vec![
+        setting.name.to_string(),
+        kind.map_or_else(|| "all types".to_owned(), ToString::to_string),
+        setting.value.clone().unwrap_or_else(|| "•••".to_owned()),
+        setting.describe_source(all),
+    ]
+}
+
+async fn export(connection: &Connection, name: &ApplicationName) -> Result<(), CommandError> {
+    let settings = list(connection, name, &SettingFilter::default()).await?;
+    connection.output.result(&settings, |settings| {
+        let for_all = settings
+            .iter()
+            .filter(|setting| setting.instance_type.is_none());
+        let for_all: Vec<&SettingView> = for_all.collect();
+        let shown = for_all
+            .iter()
+            .filter_map(|setting| Some((setting.name.as_str(), setting.value.as_deref()?)));
+        let secrets = for_all.iter().filter(|setting| setting.value.is_none());
+        let secrets = secrets.map(|setting| format!("# {} is a secret\n", setting.name));
+        let others = settings.len().saturating_sub(for_all.len());
+        let others = match others {
+            0 => String::new(),
+            count => format!("# {count} more apply to a single instance type: see `pm env list`\n"),
+        };
+        dotenv::write(shown) + &secrets.collect::<String>() + &others
+    })
+}
+
+async fn change(
+    connection: &Connection,
+    application: &ApplicationName,
+    changes: Vec<SettingChange>,
+    target: &SettingTarget,
+) -> Result<(), CommandError> {
+    let doing = format!("change the settings of `{application}`");
+    let is_set = changes.iter().any(|change| change.value.is_some());
+    let request = ChangeSettings {
+        workspace: connection.workspace.clone(),
+        application: application.clone(),
+        changes,
+    };
+    let send = async || connection.change(&CHANGE, (), &request, &doing).await;
+    let changed = in_turn(connection, application, send).await?;
+    let mut place = typed_in(application.as_str(), &connection.workspace);
+    if let Some(instance_type) = &target.instance_type {
+        place = format!("{place} --type {instance_type}");
+    }
+    for warning in overrides_in_words(&changed.overrides, &place) {
+        connection.progress.line(&warning);
+    }
+    if !changed.read_by_build.is_empty() {
+        let names: Vec<&str> = changed
+            .read_by_build
+            .iter()
+            .map(VariableName::as_str)
+            .collect();
+        connection.progress.line(&format!(
+            "notice: the build probably read {}, and its result has not changed: run `pm deploy --rebuild {place}`",
+            names.join(", ")
+        ));
+    }
+    if let Some(started) = &changed.job {
+        return finish(connection, started, &doing, target.detach).await;
+    }
+    let output = connection.output;
+    output.result(&changed, |changed| match changed.is_changed {
+        false => "Nothing changed.".to_owned(),
+        true if is_set => {
+            format!("Saved. The settings take effect with the next deployment of `{application}`.")
+        }
+        true => "Unset.".to_owned(),
+    })
+}

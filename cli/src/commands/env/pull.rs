@@ -1,0 +1,158 @@
+//! `pm env pull`: writes the variables of an application to a file, and opens tunnels to its databases.
+//!
+//! A command in the application prints them, so this needs the same rights as `pm run`.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use clap::{Args, ValueHint};
+use common::api::runs::RunRequest;
+use common::credentials::{FORWARDED, address, forward};
+use common::id::{ApplicationName, InstanceTypeName, ServiceName};
+use common::manifest::service::KINDS;
+use futures_util::future::select_all;
+use pacemaker_client::dotenv;
+use serde_json::{Map, Value, json};
+
+use crate::commands::service::{Tunnel, output_of};
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+use crate::terminal::value;
+
+/// The first line of the file. Only a file that starts with it is replaced.
+const HEAD: &str = "# Written by `pm env pull`, which replaces it. It contains secrets: do not commit or deploy it.\n";
+
+/// The variable with the credentials of all services.
+const SERVICES: &str = "PM_SERVICES";
+
+/// The variables that describe the node or the sandbox, and would be wrong on this machine.
+const OF_NODE: &str = "HOME HOSTNAME LANG NODE_EXTRA_CA_CERTS PATH PM_INSTANCE PM_RUN PWD SSL_CERT_FILE TMPDIR VIRTUAL_ENV";
+
+/// Arguments of `pm env pull`.
+#[derive(Debug, Args)]
+pub(crate) struct PullArguments {
+    /// The application.
+    application: ApplicationName,
+    /// The file to write.
+    #[arg(default_value = ".env", value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    file: PathBuf,
+    /// The instance type whose variables to write [default: the first].
+    #[arg(long = "type", value_name = "TYPE")]
+    instance_type: Option<InstanceTypeName>,
+}
+
+pub(super) async fn run(
+    connection: &Connection,
+    PullArguments {
+        application,
+        file,
+        instance_type,
+    }: &PullArguments,
+) -> Result<(), CommandError> {
+    let doing = format!(
+        "write the variables of `{application}` to {}",
+        file.display()
+    );
+    let failed = |why: String| CommandError::new(code::FAILED, &doing, why);
+    if file.exists() && !std::fs::read(file).is_ok_and(|text| text.starts_with(HEAD.as_bytes())) {
+        return Err(
+            failed("the file exists, and this command has not written it".to_owned()).next(
+                format!("name another one: `pm env pull {application} .env.cluster`"),
+            ),
+        );
+    }
+    let id = connection.application(application).await?.id;
+    let request = RunRequest {
+        command: ["env", "-0"].map(str::to_owned).into(),
+        instance_type: instance_type.clone(),
+        instance: None,
+        keeps_output: true,
+        skips_startup: true,
+        terminal: None,
+    };
+    let printed = output_of(&connection.client, id, request)
+        .await
+        .map_err(failed)?;
+    let pairs = printed.split('\0').filter_map(|pair| pair.split_once('='));
+    let own = pairs.filter(|(name, _)| !OF_NODE.split(' ').any(|other| other == *name));
+    let mut variables: BTreeMap<String, String> = own
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect();
+    let mut services: BTreeMap<ServiceName, Map<String, Value>> =
+        serde_json::from_str(variables.get(SERVICES).map_or("{}", String::as_str))
+            .map_err(|_| failed(format!("{SERVICES} is not valid JSON")))?;
+    let mut tunnels = Vec::new();
+    for (name, credentials) in services
+        .iter_mut()
+        .filter(|(_, credentials)| is_database(credentials))
+    {
+        let tunnel = Tunnel::to(application, name).await.map_err(failed)?;
+        redirect(credentials, &mut variables, tunnel.address);
+        tunnels.push(tunnel);
+    }
+    variables.insert(SERVICES.to_owned(), json!(services).to_string());
+    let text = HEAD.to_owned()
+        + &dotenv::write(
+            variables
+                .iter()
+                .map(|(name, value)| (name.as_str(), value.as_str())),
+        );
+    let written =
+        std::path::absolute(file).and_then(|file| host::write_private(&file, text.as_bytes()));
+    written.map_err(|error| CommandError::file(&doing, &error))?;
+    connection.output.result(&json!({ "path": file }), |_| {
+        format!("Wrote {}, with secrets.", file.display())
+    })?;
+    if tunnels.is_empty() {
+        return Ok(());
+    }
+    connection
+        .progress
+        .line("Its addresses lead to the application's real databases until you press Ctrl-C.");
+    let (why, ..) = select_all(
+        tunnels
+            .iter()
+            .map(|tunnel| Box::pin(tunnel.serve(&connection.client, id))),
+    )
+    .await;
+    Err(failed(why))
+}
+
+fn is_database(credentials: &Map<String, Value>) -> bool {
+    let protocol = credentials.get("protocol").and_then(Value::as_str);
+    KINDS
+        .iter()
+        .any(|kind| Some(kind.protocol) == protocol && kind.database.is_some())
+}
+
+/// Replaces the address of a database in its credentials, in URLs, and in pairs such as `DB_HOST` and `DB_PORT`.
+fn redirect(
+    credentials: &mut Map<String, Value>,
+    variables: &mut BTreeMap<String, String>,
+    tunnel: SocketAddr,
+) {
+    let Some(old) = address(credentials) else {
+        return;
+    };
+    let (host, port) = old.rsplit_once(':').unwrap_or_default();
+    let host = host.trim_matches(['[', ']']);
+    for (name, value) in variables {
+        if value == host
+            && ["HOST", "SERVER", "ADDR"]
+                .iter()
+                .any(|part| name.contains(part))
+        {
+            *value = tunnel.ip().to_string();
+        } else if value == port && name.ends_with("PORT") {
+            *value = tunnel.port().to_string();
+        } else {
+            *value = value.replace(&old, &tunnel.to_string());
+        }
+    }
+    credentials.insert(
+        FORWARDED.to_owned(),
+        json!({ "hostname": tunnel.ip(), "port": tunnel.port() }),
+    );
+    forward(credentials);
+}

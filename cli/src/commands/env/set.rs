@@ -1,0 +1,120 @@
+//! `pm env set`: sets variables, and asks for the values of secrets.
+
+use agent::random_text;
+use clap::Args;
+use common::api::settings::SettingChange;
+use common::id::ApplicationName;
+use common::secret::{Secret, names_a_secret};
+use common::settings::VariableName;
+
+use super::{SettingTarget, change};
+use crate::commands::login::Secrets;
+use crate::connection::{Connection, new_application};
+use crate::error::{CommandError, code};
+use crate::terminal::suggestion::typed_in;
+
+/// Arguments of `pm env set`.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+  pm env set shop LOG_LEVEL=debug WORKERS=4
+  pm env set shop DATABASE_PASSWORD         # asks for the value, or reads it from standard input
+  pm env set shop SECRET_KEY --generate     # makes a random value
+Other users of this machine can read what you write after `=`, and so can everybody who may see the application's
+settings. The current release restarts with the new settings, without losing a request.")]
+pub(crate) struct SetArguments {
+    /// The application; it need not be deployed yet.
+    application: ApplicationName,
+    /// The variables to set; the value of a NAME alone is asked for, and kept secret.
+    #[arg(required = true, value_name = "NAME=VALUE|NAME")]
+    settings: Vec<Assignment>,
+    /// Generate random secrets of 64 characters instead of asking for values.
+    #[arg(long)]
+    generate: bool,
+    #[command(flatten)]
+    target: SettingTarget,
+}
+
+/// `NAME=VALUE`, or a `NAME` whose value is not written there.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Assignment {
+    /// Before the first equals sign.
+    name: VariableName,
+    /// After it.
+    value: Option<String>,
+}
+
+impl std::str::FromStr for Assignment {
+    type Err = common::settings::VariableNameError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (name, value) = match text.split_once('=') {
+            Some((name, value)) => (name, Some(value.to_owned())),
+            None => (text, None),
+        };
+        Ok(Self {
+            name: name.parse()?,
+            value,
+        })
+    }
+}
+
+pub(super) async fn run(
+    connection: &Connection,
+    arguments: &SetArguments,
+) -> Result<(), CommandError> {
+    let doing = format!("set variables of `{}`", arguments.application);
+    let mut secrets = Secrets::new(&doing);
+    let mut changes = Vec::new();
+    let given = arguments.settings.iter().find(|one| one.value.is_some());
+    if let Some(given) = given.filter(|_| arguments.generate) {
+        let why = format!(
+            "--generate creates the values, but `{}` already has one",
+            given.name
+        );
+        return Err(CommandError::new(code::USAGE, doing, why));
+    }
+    // Comes first, so that users do not type a secret for the wrong application.
+    new_application::mention(connection, &arguments.application).await;
+    let asked = arguments.settings.iter();
+    let asked = asked.filter(|setting| setting.value.is_none()).count();
+    if let [
+        Assignment { name, value: None },
+        Assignment {
+            name: next,
+            value: None,
+        },
+    ] = arguments.settings.as_slice()
+        && next.as_str().contains(|one: char| one.is_ascii_lowercase())
+        && !arguments.generate
+    {
+        let hint = format!(
+            "asking for the values of two secrets; if you meant `{name}=VALUE`, press Ctrl-C and write it with `=`"
+        );
+        connection.progress.line(&hint);
+    }
+    for setting in &arguments.settings {
+        let name = &setting.name;
+        let value = match &setting.value {
+            Some(value) => {
+                if names_a_secret(name.as_str()) && !value.is_empty() {
+                    connection.progress.line(&format!(
+                        "`{name}` looks like a secret, but everybody who may see the settings can read it; to keep it secret, use `pm env set {} {name}`, which asks for the value",
+                        typed_in(arguments.application.as_str(), &connection.workspace)
+                    ));
+                }
+                Secret::new(value.clone())
+            }
+            None if arguments.generate => Secret::new(random_text()?),
+            None if asked == 1 => secrets.whole(name.as_str())?,
+            None => secrets.ask(name.as_str())?,
+        };
+        changes.push(SettingChange {
+            name: name.clone(),
+            instance_type: arguments.target.instance_type.clone(),
+            value: Some(value),
+            is_secret: setting.value.is_none(),
+        });
+    }
+    let target = &arguments.target;
+    change(connection, &arguments.application, changes, target).await
+}

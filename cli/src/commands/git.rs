@@ -1,0 +1,96 @@
+//! `pm git`: deploys with `git push`.
+//!
+//! ```text
+//! git push paasmaker ─► pm git serve ─────────────────────┬─► git receive-pack ─► pm git receive ─► pm deploy
+//! git push https://… ─► the API ─► pm git answer, on a heart ┘
+//! ```
+//! The remote is not a server: git starts `pm`, which receives the push on the user's own machine. So it has the
+//! user's rights, and finds any pacemaker that works.
+
+mod fetch;
+mod hook;
+mod receiver;
+pub(crate) mod remote;
+
+use std::process::{Command, Stdio};
+
+use clap::Subcommand;
+use common::id::ApplicationName;
+
+use crate::connection::Connection;
+use crate::connection::access::GlobalArguments;
+use crate::error::{CommandError, code};
+use crate::projects::source;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum GitVerb {
+    /// Add a git remote to this repository; pushing to it deploys.
+    Remote(remote::RemoteArguments),
+    /// Receive a push; started by git.
+    #[command(hide = true)]
+    Serve(receiver::ServeArguments),
+    /// Receive a push that arrived at the cluster.
+    #[command(hide = true)]
+    Answer(receiver::AnswerArguments),
+    /// Fetch and deploy what the cluster was notified of.
+    #[command(hide = true)]
+    Fetch {
+        /// The application.
+        application: ApplicationName,
+        /// The task names a folder. Older releases refuse this flag instead of deploying the whole repository.
+        #[arg(long)]
+        folder: bool,
+    },
+    /// Deploy what is pushed; started by git.
+    #[command(hide = true)]
+    Receive(hook::PushedArguments),
+}
+
+/// The branches that are deployed by default.
+const BRANCHES: [&str; 2] = ["main", "master"];
+
+pub(crate) async fn run(verb: &GitVerb, global: &GlobalArguments) -> Result<(), CommandError> {
+    match verb {
+        GitVerb::Remote(arguments) => {
+            // A remote can be added before the first login.
+            let own = Connection::to_workspace(global)
+                .await
+                .map(|connection| connection.workspace);
+            let workspace = own.unwrap_or_else(|_| global.workspace.clone());
+            remote::run(
+                arguments,
+                &GlobalArguments {
+                    workspace,
+                    ..global.clone()
+                },
+            )
+        }
+        GitVerb::Serve(arguments) => receiver::serve(arguments, global).await,
+        GitVerb::Answer(arguments) => receiver::answer(arguments, global).await,
+        GitVerb::Fetch { application, .. } => fetch::run(application, global).await,
+        GitVerb::Receive(arguments) => hook::run(arguments, global).await,
+    }
+}
+
+fn failed(doing: &str, why: &impl ToString) -> CommandError {
+    CommandError::new(code::FILE, doing, why.to_string())
+}
+
+fn git(arguments: &[&str]) -> Command {
+    let mut command = source::git();
+    command.args(arguments);
+    command
+}
+
+/// Runs git and returns its output, without the final line break.
+fn told(mut command: Command, doing: &str) -> Result<String, CommandError> {
+    let output = command.stdin(Stdio::null()).output();
+    let output = output.map_err(|error| failed(doing, &format!("could not start git: {error}")))?;
+    if !output.status.success() {
+        return Err(failed(
+            doing,
+            &String::from_utf8_lossy(&output.stderr).trim(),
+        ));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}

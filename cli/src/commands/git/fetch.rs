@@ -1,0 +1,134 @@
+//! A task of the cluster: fetches a repository, deploys it, and reports the outcome to the forge.
+
+use std::time::Duration;
+
+use common::forge::{Progress, Status, path_of};
+use common::id::ApplicationName;
+use common::repository::{FetchOrder, Fetched};
+use common::revision::Revision;
+
+use super::failed;
+use crate::commands::deploy::{self, DeployArguments, DeployOutput};
+use crate::connection::access::GlobalArguments;
+use crate::error::CommandError;
+use crate::projects::revision;
+use crate::projects::source::{Credentials, RemoteRevision};
+use crate::terminal::output::Output;
+use crate::terminal::progress::write_stderr;
+
+/// The variable that says what to fetch.
+const ORDER: &str = "PM_FETCH";
+/// How long to wait for the forge; the deployment does not depend on it.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+pub(super) async fn run(
+    application: &ApplicationName,
+    global: &GlobalArguments,
+) -> Result<(), CommandError> {
+    let doing = format!("fetch the repository of `{application}`");
+    let order = std::env::var(ORDER).ok();
+    let order = order.and_then(|text| serde_json::from_str::<FetchOrder>(&text).ok());
+    let order = order.ok_or_else(|| failed(&doing, &"this command is only for the cluster"))?;
+    let wanted = RemoteRevision {
+        address: &order.url,
+        branch: order.branch.as_deref(),
+        commit: None,
+        credentials: &Credentials::of(&order.keys, &order.url)?,
+    };
+    let mut source = wanted.fetch().map_err(needs_password)?;
+    let revision = revision::of(&source.directory);
+    let reporter = Reporter {
+        order: &order,
+        revision: revision.as_ref(),
+        place: format!("{application} in {}", global.workspace),
+    };
+    reporter
+        .tell(Progress::Begun, "It is being deployed.", None)
+        .await;
+    let deployed = match DeployArguments::of_folder(application, &mut source, &order.folder) {
+        Ok(arguments) => deploy::deploy_source(&source, &arguments, global).await,
+        Err(error) => Err(error),
+    };
+    match &deployed {
+        Ok(DeployOutput { version, urls, .. }) => {
+            let words = format!("It is release {version}.");
+            let url = urls.first().map(String::as_str);
+            reporter.tell(Progress::Deployed, &words, url).await;
+        }
+        Err(error) => reporter.tell(Progress::Failed, &error.why, None).await,
+    }
+    let (version, url) = match &deployed {
+        Ok(DeployOutput { version, urls, .. }) => (Some(*version), urls.first().cloned()),
+        Err(_) => (None, None),
+    };
+    let fetched = Fetched {
+        revision,
+        version,
+        url,
+    };
+    let text = serde_json::to_string(&fetched).map_err(|error| failed(&doing, &error))?;
+    Output::new(global.format).bytes(text.as_bytes())?;
+    deployed.map(drop)
+}
+
+/// Suggests credentials if the repository refuses access.
+fn needs_password(error: CommandError) -> CommandError {
+    let signs = ["could not read Username", "Authentication failed"];
+    if !signs.iter().any(|sign| error.why.contains(sign)) {
+        return error;
+    }
+    // A preview is in another workspace than the application that must be connected.
+    error.next("`pm repository connect` with `--user NAME` asks for a token with read access")
+}
+
+/// Reports the status of a commit to a forge.
+struct Reporter<'a> {
+    order: &'a FetchOrder,
+    revision: Option<&'a Revision>,
+    /// The application and its workspace.
+    place: String,
+}
+
+impl Reporter<'_> {
+    /// If the forge refuses the status, this only prints a notice.
+    async fn tell(&self, progress: Progress, description: &str, url: Option<&str>) {
+        let FetchOrder {
+            url: repository,
+            keys,
+            forge,
+            ..
+        } = self.order;
+        let (Some(forge), Some(token), Some(revision)) = (forge, &keys.password, self.revision)
+        else {
+            return;
+        };
+        let status = Status {
+            commit: &revision.commit,
+            progress,
+            description,
+            url,
+            place: &self.place,
+        };
+        let Some(request) = forge.status(repository, &status) else {
+            return;
+        };
+        let (header, scheme) = request.authorization;
+        let sending = async {
+            let client = reqwest::Client::builder().timeout(PATIENCE).build()?;
+            let answer = client
+                .post(&request.url)
+                .header(header, format!("{scheme}{}", token.reveal()))
+                .header("user-agent", "paasmaker")
+                .json(&request.body)
+                .send();
+            answer.await?.error_for_status()
+        };
+        if let Err(error) = sending.await {
+            let error = error.without_url();
+            write_stderr(&format!(
+                "notice: could not report the status of {} to {forge}: {error}",
+                path_of(repository)
+            ));
+        }
+    }
+}

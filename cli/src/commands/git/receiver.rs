@@ -1,0 +1,334 @@
+//! The receiving end of a push: a temporary repository that accepts a commit once it has been deployed.
+//!
+//! The repository is created for one push, and begins with the commit of the application's current version. Only
+//! missing objects are sent: on the user's machine, the pushing repository provides the others; in a cluster, objects
+//! of earlier pushes are kept while there is room.
+
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use clap::Args;
+use common::api::git::RECEIVE_PACK;
+use common::api::repositories::VIEW;
+use common::api::{NoQuery, VersionView};
+use common::id::ApplicationName;
+use common::repository::ProjectFolder;
+use common::revision::Revision;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::{BRANCHES, failed, git, told};
+use crate::connection::Connection;
+use crate::connection::access::GlobalArguments;
+use crate::error::CommandError;
+use crate::projects::source::FolderArguments;
+use crate::projects::temporary::TemporaryDirectory;
+
+/// Arguments of `pm git serve`, the receiving end of a push.
+#[derive(Debug, Args)]
+pub(crate) struct ServeArguments {
+    /// The service that git asks for.
+    service: String,
+    /// The application.
+    application: ApplicationName,
+    /// The only branch to deploy.
+    #[arg(long)]
+    branch: Option<String>,
+    #[command(flatten)]
+    folder: FolderArguments,
+}
+
+/// Arguments of `pm git answer`, the receiving end of a push to the cluster.
+#[derive(Debug, Args)]
+pub(crate) struct AnswerArguments {
+    /// The application.
+    application: ApplicationName,
+    /// Only report which commit is current.
+    #[arg(long)]
+    advertise: bool,
+    /// Receive the whole push in one process, as over SSH.
+    #[arg(long)]
+    stateful: bool,
+    /// The application has a folder. Older releases refuse this flag instead of deploying the whole repository.
+    #[arg(long)]
+    folder: bool,
+}
+
+/// Variables for the hook: the repository with the commits, its application, and the only branch to deploy.
+pub(super) const REPOSITORY: &str = "PM_GIT_REPOSITORY";
+pub(super) const APPLICATION: &str = "PM_GIT_APPLICATION";
+pub(super) const BRANCH: &str = "PM_GIT_BRANCH";
+/// The current commit.
+pub(super) const CURRENT: &str = "PM_GIT_CURRENT";
+/// The current commit, if this repository did not have it before the push; and the same as text for people.
+pub(super) const UNKNOWN: &str = "PM_GIT_UNKNOWN";
+pub(super) const UNKNOWN_IN_WORDS: &str = "PM_GIT_UNKNOWN_IN_WORDS";
+/// The application's folder, as JSON.
+pub(super) const FOLDER: &str = "PM_GIT_FOLDER";
+
+/// A file with the push options, and the hook that writes it, because git passes options only to this hook.
+pub(super) const PUSH_OPTIONS: &str = "push-options";
+const OPTIONS: &str = r#"#!/bin/sh
+number=0
+while [ "$number" -lt "${GIT_PUSH_OPTION_COUNT:-0}" ]; do
+    eval "option=\$GIT_PUSH_OPTION_$number"
+    printf '%s\n' "$option" >> push-options
+    number=$((number + 1))
+done
+cat > /dev/null
+"#;
+
+/// The configuration of the repository.
+const SETTINGS: [(&str, &str); 6] = [
+    ("receive.shallowUpdate", "true"),
+    // Our own hook refuses this.
+    ("receive.denyDeleteCurrent", "ignore"),
+    ("receive.advertisePushOptions", "true"),
+    // Stores only the objects of this push, in a single pack.
+    ("receive.unpackLimit", "1"),
+    ("receive.autogc", "false"),
+    // More than any repository that people push. Above it, git reports the error.
+    ("receive.maxInputSize", "4g"),
+];
+/// The variable with the directory that a heart keeps between runs of `pm`.
+const CACHE: &str = "XDG_CACHE_HOME";
+/// The number of pushes whose objects are kept. After that, they are deleted, and everything is sent once more.
+const PACKS_MAX: usize = 200;
+
+/// The objects that are available before a push.
+enum ExistingObjects {
+    /// Those of the pushing repository, which is on this machine at this path.
+    All(PathBuf),
+    /// Those of earlier pushes, in this directory.
+    Earlier(PathBuf),
+    Nothing,
+}
+
+/// Receives a push from git on this machine.
+pub(super) async fn serve(
+    arguments: &ServeArguments,
+    global: &GlobalArguments,
+) -> Result<(), CommandError> {
+    let application = &arguments.application;
+    let doing = format!("receive a push for `{application}`");
+    if arguments.service != RECEIVE_PACK {
+        let why = "this remote only accepts pushes: fetch from the repository that you pushed from";
+        return Err(failed(&doing, &why));
+    }
+    let known = ExistingObjects::All(pushing_repository(&doing)?);
+    let push = Push {
+        application,
+        branch: arguments.branch.as_deref(),
+        folder: arguments.folder.clone().into(),
+        known,
+        options: &[],
+    };
+    push.take(global, &doing).await
+}
+
+/// Receives a push that arrived at the cluster. Each request of git's HTTP protocol is a process of its own.
+pub(super) async fn answer(
+    arguments: &AnswerArguments,
+    global: &GlobalArguments,
+) -> Result<(), CommandError> {
+    let application = &arguments.application;
+    let doing = format!("receive a push for `{application}`");
+    let cache = std::env::var_os(CACHE).map(|cache| PathBuf::from(cache).join("push/objects"));
+    let options: &[&str] = match arguments {
+        AnswerArguments { stateful: true, .. } => &[],
+        AnswerArguments {
+            advertise: true, ..
+        } => &["--stateless-rpc", "--advertise-refs"],
+        AnswerArguments { .. } => &["--stateless-rpc"],
+    };
+    let push = Push {
+        application,
+        branch: None,
+        folder: ProjectFolder::default(),
+        known: cache.map_or(ExistingObjects::Nothing, ExistingObjects::Earlier),
+        options,
+    };
+    push.take(global, &doing).await
+}
+
+/// The directory with the objects of the pushing repository.
+fn pushing_repository(doing: &str) -> Result<PathBuf, CommandError> {
+    // Git runs this in the pushing repository, or sets GIT_DIR to it.
+    let pushing = std::env::var_os("GIT_DIR").map_or_else(|| PathBuf::from("."), PathBuf::from);
+    let pushing = pushing
+        .canonicalize()
+        .map_err(|error| failed(doing, &error))?;
+    let pushing_text = pushing.to_string_lossy();
+    let common = git(&["-C", &pushing_text, "rev-parse", "--git-common-dir"]);
+    let common = pushing.join(told(common, doing)?).canonicalize();
+    common.map_err(|error| failed(doing, &error))
+}
+
+/// A push to receive.
+struct Push<'a> {
+    application: &'a ApplicationName,
+    /// The only branch to deploy.
+    branch: Option<&'a str>,
+    /// The folder that the remote names.
+    folder: ProjectFolder,
+    known: ExistingObjects,
+    /// The options of `git receive-pack`.
+    options: &'a [&'a str],
+}
+
+impl Push<'_> {
+    async fn take(&self, global: &GlobalArguments, doing: &str) -> Result<(), CommandError> {
+        // Ctrl-C stops git and its children. This process must survive it to remove the directory.
+        let _interrupted =
+            signal(SignalKind::interrupt()).map_err(|error| failed(doing, &error))?;
+        let place = TemporaryDirectory::new().map_err(|error| failed(doing, &error))?;
+        let repository = place.path().join("push.git");
+        let path = repository.to_string_lossy().into_owned();
+        told(git(&["init", "--quiet", "--bare", &path]), doing)?;
+        let prepared = self.known.show(&repository);
+        prepared
+            .and_then(|()| add_hooks(&repository))
+            .map_err(|error| failed(doing, &error))?;
+        let hooks = repository.join("hooks").to_string_lossy().into_owned();
+        // Overrides the user's global hooks.
+        let own_hooks = ("core.hooksPath", hooks.as_str());
+        for (key, value) in SETTINGS.into_iter().chain([own_hooks]) {
+            told(git(&["--git-dir", &path, "config", key, value]), doing)?;
+        }
+        let mut receiver = git(&["receive-pack"]);
+        receiver.args(self.options).arg(&path);
+        let (version, connected) = current(self.application, global).await?;
+        let folder = serde_json::to_string(&self.folder.clone().or(connected));
+        receiver.env(FOLDER, folder.map_err(|error| failed(doing, &error))?);
+        let revision = version.and_then(|version| version.revision);
+        if let Some(revision) = revision.filter(|revision| !revision.is_changed) {
+            let Revision { author, commit, .. } = &revision;
+            receiver.env(CURRENT, commit);
+            if !advertise(&revision, &path, self.branch) {
+                // Git compares only commits that it has, so the hook compares this one.
+                receiver.env(UNKNOWN, commit);
+                receiver.env(UNKNOWN_IN_WORDS, format!("{revision} (by {author})"));
+            }
+        }
+        receiver.env(
+            REPOSITORY,
+            match &self.known {
+                ExistingObjects::All(pushing) => pushing,
+                ExistingObjects::Earlier(_) | ExistingObjects::Nothing => &repository,
+            },
+        );
+        receiver.env(APPLICATION, self.application.as_str());
+        receiver.env("PM_WORKSPACE", global.workspace.as_str());
+        if let Some(url) = &global.url {
+            receiver.env("PM_URL", url);
+        }
+        if let Some(ca) = &global.ca {
+            receiver.env("PM_CA", ca);
+        }
+        if let Some(branch) = self.branch {
+            receiver.env(BRANCH, branch);
+        }
+        let status = receiver.status().map_err(|error| failed(doing, &error))?;
+        match status.success() {
+            true => Ok(()),
+            false => Err(failed(doing, &format!("git ended with {status}"))),
+        }
+    }
+}
+
+impl ExistingObjects {
+    /// Makes these objects available in a new repository.
+    fn show(&self, repository: &Path) -> io::Result<()> {
+        let objects = repository.join("objects");
+        match self {
+            Self::All(pushing) => {
+                let alternates = objects.join("info/alternates");
+                fs::write(
+                    alternates,
+                    format!("{}\n", pushing.join("objects").display()),
+                )
+            }
+            Self::Earlier(kept) => {
+                let packs = kept.join("pack");
+                if fs::read_dir(&packs).is_ok_and(|packs| packs.count() > PACKS_MAX) {
+                    fs::remove_dir_all(kept)?;
+                }
+                fs::create_dir_all(&packs)?;
+                fs::create_dir_all(kept.join("info"))?;
+                fs::remove_dir_all(&objects)?;
+                symlink(kept, objects)
+            }
+            Self::Nothing => Ok(()),
+        }
+    }
+}
+
+/// Adds the hooks that start `pm` for each push.
+fn add_hooks(repository: &Path) -> io::Result<()> {
+    let program = std::env::current_exe()?;
+    let program = program.to_string_lossy().replace('\'', r"'\''");
+    let update = format!("#!/bin/sh\nexec '{program}' git receive \"$@\"\n");
+    fs::create_dir_all(repository.join("hooks"))?;
+    for (name, text) in [("update", update.as_str()), ("pre-receive", OPTIONS)] {
+        let hook = repository.join("hooks").join(name);
+        fs::write(&hook, text)?;
+        fs::set_permissions(&hook, fs::Permissions::from_mode(0o700))?;
+    }
+    Ok(())
+}
+
+/// Sets the repository's branches to the current commit. Returns false if that is missing here.
+fn advertise(revision: &Revision, repository: &str, branch: Option<&str>) -> bool {
+    let branches = branch.map_or_else(|| BRANCHES.to_vec(), |branch| vec![branch]);
+    branches.into_iter().all(|branch| {
+        let reference = format!("refs/heads/{branch}");
+        let update = [
+            "--git-dir",
+            repository,
+            "update-ref",
+            &reference,
+            &revision.commit,
+        ];
+        told(git(&update), "compare the commits").is_ok()
+    })
+}
+
+/// The application's current version, and its folder in the repository that it is connected to.
+async fn current(
+    application: &ApplicationName,
+    global: &GlobalArguments,
+) -> Result<(Option<VersionView>, ProjectFolder), CommandError> {
+    let connection = Connection::open(global)?;
+    let found = connection
+        .client
+        .applications(Some(&connection.workspace), Some(application.as_str()))
+        .await
+        .map_err(connection.failed(format!("find `{application}`")))?;
+    let Some(found) = found.into_iter().next() else {
+        return Ok(Default::default());
+    };
+    let folder = match connection.client.get(&VIEW, found.id, &NoQuery {}).await {
+        Ok(repository) => repository.folder,
+        // It has no repository, or the cluster is of the first release.
+        Err(error)
+            if error
+                .problem()
+                .is_some_and(|problem| [404, 422].contains(&problem.status)) =>
+        {
+            ProjectFolder::default()
+        }
+        Err(error) => {
+            return Err(connection
+                .failed(format!("find the repository of `{application}`"))(
+                error
+            ));
+        }
+    };
+    Ok((
+        found
+            .versions
+            .into_iter()
+            .find(|version| version.is_current),
+        folder,
+    ))
+}

@@ -1,0 +1,141 @@
+//! `pm repository remote`: adds a remote to a repository, so that `git push` deploys.
+
+use std::path::Path;
+
+use clap::Args;
+use common::id::ApplicationName;
+use reqwest::Url;
+
+use super::{BRANCHES, failed, git, told};
+use crate::connection::access::GlobalArguments;
+use crate::error::CommandError;
+use crate::projects::source::FolderArguments;
+use crate::terminal::output::Output;
+
+/// How git marks a program that replaces a server.
+const TRANSPORT: &str = "ext::";
+/// Git replaces this with the service that it wants.
+const SERVICE: &str = "%S";
+
+/// Arguments of `pm repository remote`.
+#[derive(Debug, Args)]
+pub(crate) struct RemoteArguments {
+    /// The application.
+    application: ApplicationName,
+    /// The name of the remote.
+    #[arg(long, default_value = "paasmaker")]
+    name: String,
+    /// The only branch to deploy [default: main and master].
+    #[arg(long)]
+    branch: Option<String>,
+    #[command(flatten)]
+    folder: FolderArguments,
+}
+
+pub(super) fn run(
+    arguments: &RemoteArguments,
+    global: &GlobalArguments,
+) -> Result<(), CommandError> {
+    let RemoteArguments {
+        application,
+        name,
+        branch,
+        ..
+    } = arguments;
+    let doing = format!("add the remote `{name}`");
+    let address = address(arguments, global, &doing)?;
+    let key = format!("remote.{name}.url");
+    let known = told(git(&["config", "--get", &key]), &doing).ok();
+    let known = known.filter(|known| *known != address);
+    if known
+        .as_ref()
+        .is_some_and(|known| !known.starts_with(TRANSPORT))
+    {
+        let why = "there is another remote with that name";
+        return Err(failed(&doing, &why).next("choose another name with --name"));
+    }
+    // Large files are read from this repository when the commit is checked out, so git-lfs has nothing to upload.
+    let large = format!("remote.{name}.lfsurl");
+    let own = told(git(&["rev-parse", "--git-common-dir"]), &doing)?;
+    let own = Path::new(&own)
+        .canonicalize()
+        .map_err(|error| failed(&doing, &error))?;
+    let own = Url::from_file_path(&own).map_or_else(|()| String::new(), String::from);
+    let fetch = format!("remote.{name}.skipFetchAll");
+    for (key, value) in [
+        (key.as_str(), address.as_str()),
+        // The remote has nothing to fetch.
+        (&fetch, "true"),
+        (&large, &own),
+        // Allows only addresses that the user typed: a submodule with such an address could run anything.
+        ("protocol.ext.allow", "user"),
+    ] {
+        told(git(&["config", "--replace-all", key, value]), &doing)?;
+    }
+    let branch = branch.as_deref().unwrap_or(BRANCHES[0]);
+    let result = serde_json::json!({ "remote": name, "application": application });
+    Output::new(global.format).result(&result, |_| {
+        let workspace = &global.workspace;
+        let before = known.map(|known| {
+            format!(
+                "\nThis replaced the remote's address. To restore it: git remote set-url {name} '{known}'"
+            )
+        });
+        format!(
+            "`git push {name} {branch}` deploys `{application}` to workspace `{workspace}`.{}",
+            before.unwrap_or_default()
+        )
+    })
+}
+
+/// The address of the remote: the command that receives a push.
+fn address(
+    arguments: &RemoteArguments,
+    global: &GlobalArguments,
+    doing: &str,
+) -> Result<String, CommandError> {
+    let RemoteArguments {
+        application,
+        branch,
+        folder,
+        ..
+    } = arguments;
+    let program = std::env::current_exe().map_err(|error| failed(doing, &error))?;
+    let mut words = vec![
+        program.to_string_lossy().into_owned(),
+        "git".to_owned(),
+        "serve".to_owned(),
+        SERVICE.to_owned(),
+        application.to_string(),
+        "--workspace".to_owned(),
+        global.workspace.to_string(),
+    ];
+    for (flag, value) in [
+        ("--branch", branch),
+        ("--dir", &folder.dir),
+        ("--manifest", &folder.manifest),
+    ] {
+        words.extend(
+            value
+                .iter()
+                .flat_map(|value| [flag.to_owned(), value.clone()]),
+        );
+    }
+    // The remote keeps pushing to this cluster, even after a login to another one.
+    if let Some(url) = &global.url {
+        words.extend(["--url".to_owned(), url.clone()]);
+    }
+    if let Some(ca) = &global.ca {
+        let whole = ca.canonicalize().map_err(|error| failed(doing, &error))?;
+        words.extend(["--ca".to_owned(), whole.to_string_lossy().into_owned()]);
+    }
+    // Spaces separate the words of such an address, so those inside a word are escaped.
+    let escaped = words.iter().map(|word| match word.as_str() {
+        SERVICE => SERVICE.to_owned(),
+        word => word.replace('%', "%%").replace(' ', "% "),
+    });
+    Ok(format!(
+        "{TRANSPORT}{}",
+        escaped.collect::<Vec<_>>().join(" ")
+    ))
+}

@@ -1,0 +1,140 @@
+//! `pm init`: writes a manifest for a project that has none.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+use clap::{Args, ValueHint};
+use common::manifest;
+use common::suggestions::SERVICES_KEY;
+use package::PMIGNORE;
+
+use crate::error::{CommandError, code};
+use crate::projects::manifest::MANIFEST_FILE;
+use crate::projects::recognition::{ApproachArguments, recognise};
+use crate::projects::revision;
+use crate::terminal::output::Output;
+use crate::terminal::value;
+
+/// Arguments of `pm init`.
+#[derive(Debug, Args)]
+pub(crate) struct InitArguments {
+    /// The project's directory.
+    #[arg(default_value = ".", value_parser = value::path(), value_hint = ValueHint::DirPath)]
+    directory: PathBuf,
+    #[command(flatten)]
+    approach: ApproachArguments,
+}
+
+/// Writes a manifest for a directory that has none.
+pub(crate) fn run(arguments: &InitArguments, output: Output) -> Result<(), CommandError> {
+    let directory = &arguments.directory;
+    let path = directory.join(MANIFEST_FILE);
+    let doing = format!("write {}", path.display());
+    let mut taken = recognise(
+        directory,
+        None,
+        &[],
+        arguments.approach.chosen().unwrap_or_default(),
+    )
+    .map_err(|error| CommandError::new(code::FILE, &doing, error.to_string()))?;
+    manifest::parse(&taken.manifest).map_err(|faults| {
+        CommandError::faults(
+            code::MANIFEST_INVALID,
+            &doing,
+            &path,
+            &taken.manifest,
+            faults,
+        )
+    })?;
+    if taken
+        .manifest
+        .lines()
+        .any(|line| line.starts_with(SERVICES_KEY))
+    {
+        let warning = "if the application is running with a database already, delete `services`, or use the names in `pm service list`: a new name is a new, empty database";
+        taken.notices.insert(0, warning.to_owned());
+    }
+    if !taken.settings.values.is_empty() {
+        taken.notices.push("the manifest does not have the values of `.env` and `env_file`: set them with `pm env import`, without those of databases".to_owned());
+    }
+    let written =
+        File::create_new(&path).and_then(|mut file| file.write_all(taken.manifest.as_bytes()));
+    written.map_err(|error| match error.kind() {
+        io::ErrorKind::AlreadyExists => {
+            CommandError::new(code::FILE, &doing, "the file already exists")
+                .next("check it with `pm app validate`")
+        }
+        _ => CommandError::file(&doing, &error),
+    })?;
+    let ignored = keep_ignored(directory)
+        .map_err(|error| CommandError::file(format!("write {PMIGNORE}"), &error))?;
+    let told = serde_json::json!({
+        "path": path,
+        "reasons": taken.reasons,
+        "notices": taken.notices,
+    });
+    output.result(&told, |_| {
+        let notices = taken
+            .notices
+            .iter()
+            .map(|notice| format!("notice: {notice}\n"));
+        let reasons = taken.reasons.iter().map(|reason| format!("  {reason}\n"));
+        let all: String = reasons.chain(notices).collect();
+        let ignored = match ignored {
+            true => format!("Wrote {PMIGNORE} too, with what git ignores.\n"),
+            false => String::new(),
+        };
+        format!("Wrote {}:\n{all}{ignored}", path.display())
+    })
+}
+
+/// Copies .gitignore to .pmignore, because git's file has no effect next to a manifest. Returns true if the file was
+/// written.
+fn keep_ignored(directory: &Path) -> io::Result<bool> {
+    let (ours, gits) = (directory.join(PMIGNORE), directory.join(".gitignore"));
+    if ours.exists() || !gits.exists() {
+        return Ok(false);
+    }
+    let mut text = fs::read(gits)?;
+    // Lines cannot be added to a file in UTF-16.
+    if !text.contains(&0) {
+        text.extend(exceptions(directory).bytes());
+    }
+    fs::write(ours, text).map(|()| true)
+}
+
+/// The lines for files that are deployed without a manifest, although .gitignore lists them.
+fn exceptions(directory: &Path) -> String {
+    let tracked =
+        revision::listed_files(directory, &["--cached", "--ignored", "--exclude-standard"]);
+    let parents: BTreeSet<&Path> = tracked
+        .iter()
+        .flat_map(|path| path.ancestors().skip(1))
+        .collect();
+    let pattern = |path: &Path| {
+        ['\\', '*', '?', '[']
+            .iter()
+            .fold(path.display().to_string(), |text, special| {
+                text.replace(*special, &format!("\\{special}"))
+            })
+    };
+    let is_ignored = |parent: &&Path| {
+        let question = [
+            "check-ignore",
+            "--no-index",
+            "--",
+            &parent.to_string_lossy(),
+        ];
+        parent.file_name().is_some() && revision::git(directory, &question).is_some()
+    };
+    // No line can include a file of an ignored directory.
+    let parents = parents
+        .into_iter()
+        .filter(is_ignored)
+        .map(|parent| format!("!/{0}/\n/{0}/*\n", pattern(parent)));
+    let files = tracked.iter().map(|path| format!("!/{}\n", pattern(path)));
+    let lines: String = parents.chain(files).collect();
+    format!("\n# Access rules, and files that git tracks all the same.\n!*/**/.htaccess\n{lines}")
+}

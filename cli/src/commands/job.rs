@@ -1,0 +1,264 @@
+//! `pm job`: shows and controls the work of the cluster.
+
+use std::collections::BTreeMap;
+
+use clap::Subcommand;
+use common::api::jobs::{ABORT, LIST};
+use common::api::{ApplicationView, JobFilter, JobStarted, JobView};
+use common::id::{ApplicationId, ApplicationName, JobId, VersionNumber};
+use common::job::{Job, JobKind};
+use host::printable;
+use serde::Serialize;
+
+use crate::connection::Connection;
+use crate::connection::follow::{follow, step_line};
+use crate::error::CommandError;
+use crate::terminal::output::{ago, table, word};
+use crate::terminal::value;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum JobVerb {
+    /// List jobs, newest first.
+    List {
+        /// Only this application.
+        application: Option<ApplicationName>,
+        /// Show at most this many.
+        #[arg(long, default_value_t = 20, value_parser = value::count)]
+        limit: u32,
+    },
+    /// Show a job and its steps.
+    Show {
+        /// The job's number.
+        #[arg(value_parser = value::job)]
+        job: JobId,
+    },
+    /// Follow a job until it ends, and fail if it fails.
+    Follow {
+        /// The job's number.
+        #[arg(value_parser = value::job)]
+        job: JobId,
+    },
+    /// Abort a running job, and stop what it started.
+    Abort {
+        /// The job's number.
+        #[arg(value_parser = value::job)]
+        job: JobId,
+    },
+}
+
+pub(crate) async fn run(connection: &Connection, verb: &JobVerb) -> Result<(), CommandError> {
+    match verb {
+        JobVerb::List { application, limit } => {
+            list(connection, application.as_ref(), *limit).await
+        }
+        JobVerb::Show { job } => {
+            let view = connection
+                .client
+                .job(*job)
+                .await
+                .map_err(connection.failed(format!("show job {job}")))?;
+            let names = names(connection).await?;
+            let named = NamedJob::new(&view, &view.job, &names);
+            connection.output.result(&named, detail)
+        }
+        JobVerb::Follow { job } => {
+            let view = follow(connection, *job, &format!("finish job {job}")).await?;
+            let names = names(connection).await?;
+            let named = NamedJob::new(&view, &view.job, &names);
+            connection
+                .output
+                .result(&named, |_| ended(&view.job, &view.urls))
+        }
+        JobVerb::Abort { job } => abort(connection, *job).await,
+    }
+}
+
+/// Waits for a job that a verb has started, and prints its result.
+pub(crate) async fn finish(
+    connection: &Connection,
+    started: &JobStarted,
+    doing: &str,
+    detach: bool,
+) -> Result<(), CommandError> {
+    if detach {
+        return connection.output.result(started, |started| {
+            let job = started.job;
+            format!("Started job {job}; `pm job follow {job}` shows its progress.")
+        });
+    }
+    let view = follow(connection, started.job, doing).await?;
+    connection
+        .output
+        .result(&view, |view| ended(&view.job, &view.urls))
+}
+
+fn ended(job: &Job, urls: &[String]) -> String {
+    let Job {
+        id, version_number, ..
+    } = job;
+    let mut text = match job.kind {
+        JobKind::Deploy => format!("Job {id} is done: release {version_number} is deployed.\n"),
+        JobKind::Promote | JobKind::Rollback => {
+            format!("Job {id} is done: release {version_number} is current.\n")
+        }
+        JobKind::Start => format!("Job {id} is done: release {version_number} runs.\n"),
+        JobKind::Stop => format!("Job {id} is done: release {version_number} is stopped.\n"),
+        JobKind::Deregister => {
+            format!("Job {id} is done: release {version_number} is removed from its nodes.\n")
+        }
+        JobKind::Run => format!("Job {id} is done: the command ended with exit code 0.\n"),
+        JobKind::Backup | JobKind::Restore | JobKind::Move => {
+            return format!("Job {id} is done: the {} is complete.", word(&job.kind));
+        }
+        JobKind::Delete => {
+            format!("Job {id} is done: the application is deleted, and its hostnames are free.\n")
+        }
+    };
+    let has_stopped = matches!(job.kind, JobKind::Stop | JobKind::Deregister);
+    for url in urls.iter().filter(|_| !has_stopped) {
+        text.push_str(url);
+        text.push('\n');
+    }
+    text
+}
+
+async fn list(
+    connection: &Connection,
+    application: Option<&ApplicationName>,
+    limit: u32,
+) -> Result<(), CommandError> {
+    const DOING: &str = "list the jobs";
+    let application = connection.application_id(application).await?;
+    let filter = JobFilter {
+        application,
+        limit: Some(limit.into()),
+        before: None,
+        runs: Some(true),
+        data: Some(true),
+    };
+    let jobs = connection
+        .client
+        .get(&LIST, (), &filter)
+        .await
+        .map_err(connection.failed(DOING))?;
+    let names = names(connection).await?;
+    let jobs: Vec<_> = jobs
+        .iter()
+        .map(|job| NamedJob::new(job, job, &names))
+        .collect();
+    connection.output.result(&jobs, |jobs| {
+        let rows = jobs.iter().map(row);
+        table(
+            &[
+                "JOB",
+                "KIND",
+                "APPLICATION",
+                "RELEASE",
+                "STATE",
+                "CREATED",
+                "TOOK",
+                "BY",
+                "WORKSPACE",
+            ],
+            rows,
+        )
+    })
+}
+
+/// A job or its view, with the names and the number that commands accept. A deleted application has no names.
+#[derive(Serialize)]
+struct NamedJob<'a, T> {
+    #[serde(flatten)]
+    inner: &'a T,
+    application_name: Option<&'a str>,
+    workspace: Option<&'a str>,
+    release: VersionNumber,
+}
+
+type Names = BTreeMap<ApplicationId, ApplicationView>;
+
+impl<'a, T> NamedJob<'a, T> {
+    fn new(inner: &'a T, job: &Job, names: &'a Names) -> Self {
+        let view = names.get(&job.application);
+        Self {
+            inner,
+            application_name: view.map(|view| view.name.as_str()),
+            workspace: view.map(|view| view.workspace.as_str()),
+            release: job.version_number,
+        }
+    }
+}
+
+async fn names(connection: &Connection) -> Result<Names, CommandError> {
+    let views = connection.client.applications(None, None).await;
+    let views = views.map_err(connection.failed("list the applications"))?;
+    Ok(views.into_iter().map(|view| (view.id, view)).collect())
+}
+
+fn row(named: &NamedJob<'_, Job>) -> Vec<String> {
+    let job = named.inner;
+    vec![
+        job.id.to_string(),
+        word(&job.kind),
+        named.application_name.unwrap_or("(deleted)").to_owned(),
+        format!("r{}", named.release),
+        word(&job.state),
+        ago(job.created),
+        took(job),
+        job.by.clone().unwrap_or_else(|| "-".to_owned()),
+        named.workspace.unwrap_or("-").to_owned(),
+    ]
+}
+
+fn took(job: &Job) -> String {
+    job.finished.map_or_else(
+        || "-".to_owned(),
+        |finished| finished.since(job.created).rounded(),
+    )
+}
+
+fn detail(named: &NamedJob<'_, JobView>) -> String {
+    let (view, job) = (named.inner, &named.inner.job);
+    let mut text = format!(
+        "job      {} ({})\nrelease  r{} of {}\nstate    {}\ncreated  {}\ntook     {}\nby       {}\n\n",
+        job.id,
+        word(&job.kind),
+        job.version_number,
+        named.application_name.unwrap_or("a deleted application"),
+        word(&job.state),
+        job.created,
+        took(job),
+        job.by.as_deref().unwrap_or("-")
+    );
+    for step in &job.steps {
+        text.push_str(&step_line(job.kind, step));
+        text.push('\n');
+    }
+    if let Some(failure) = &job.failure {
+        text.push_str(&format!(
+            "\nfailed at {} ({}): {}\n",
+            word(&failure.step),
+            failure.code,
+            printable(&failure.message)
+        ));
+        for line in printable(&failure.output_tail).lines() {
+            text.push_str(&format!("    | {line}\n"));
+        }
+    }
+    for url in &view.urls {
+        text.push_str(url);
+        text.push('\n');
+    }
+    text
+}
+
+async fn abort(connection: &Connection, job: JobId) -> Result<(), CommandError> {
+    connection
+        .change(&ABORT, job, &(), &format!("abort job {job}"))
+        .await?;
+    connection
+        .output
+        .result(&serde_json::json!({ "job": job, "aborted": true }), |_| {
+            format!("Aborted job {job}. Everything that it started is being stopped.")
+        })
+}

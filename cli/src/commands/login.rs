@@ -1,0 +1,217 @@
+//! `pm login` and `pm logout`: tries a token, then stores the login.
+
+mod browser;
+mod secrets;
+mod user;
+
+use std::io::IsTerminal as _;
+
+use agent::now;
+use clap::{Args, ValueHint};
+use common::api::ClusterView;
+use common::api::sessions::LOG_OUT;
+use common::digest::Digest;
+use common::user::PersonName;
+use pacemaker_client::fetch_authority;
+use pacemaker_client::tls::TlsError;
+
+pub(crate) use self::secrets::Secrets;
+use crate::connection::Connection;
+use crate::connection::access::{
+    Access, GlobalArguments, meant_url, read_authority, token_variable,
+};
+use crate::connection::credentials::{Login, Logins};
+use crate::error::{CommandError, cause_of, code};
+use crate::terminal::output::Output;
+use user::LoginMethod;
+
+/// Arguments of `pm login`.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+Without a flag, `pm login` uses PM_TOKEN or the token that is known for this URL. If there is none, it opens the
+browser if the cluster has a provider, and otherwise asks for a name and a password.
+With two-factor authentication, it then asks for a code. Passwords, codes and invitations are not shown as you type.
+If standard input is not a terminal, each is read from a line of it.")]
+pub(crate) struct LoginArguments {
+    /// The URL of the cluster's API, such as http://127.0.0.1:4250.
+    #[arg(value_hint = ValueHint::Url)]
+    cluster: String,
+    /// Read the token from standard input.
+    #[arg(long)]
+    token_stdin: bool,
+    /// Log in with this name and a password.
+    #[arg(long, value_name = "NAME", conflicts_with = "token_stdin")]
+    user: Option<PersonName>,
+    /// Choose a new password, and log out everywhere else.
+    #[arg(long, requires = "user")]
+    new_password: bool,
+    /// Log in with an invitation, and choose a password.
+    #[arg(long, conflicts_with_all = ["token_stdin", "user"])]
+    invitation: bool,
+    /// Log in at the provider with the browser of another device, if this machine has none.
+    #[arg(long, conflicts_with_all = ["token_stdin", "user", "invitation"])]
+    device: bool,
+    /// The SHA-256 of the certificate of the cluster's authority, which is the middle part of a join token.
+    ///
+    /// The certificate is then fetched from the URL, checked and kept. This works only with https.
+    #[arg(long, value_name = "HEX")]
+    fingerprint: Option<Digest>,
+}
+
+/// The cluster to log in to.
+pub(crate) struct LoginTarget<'a> {
+    /// The URL as the user knows it.
+    url: &'a str,
+    /// The certificate of the cluster's authority (PEM), for https.
+    authority: Option<String>,
+    global: &'a GlobalArguments,
+    /// Completes "could not …".
+    doing: String,
+}
+
+impl LoginTarget<'_> {
+    /// A connection with this token.
+    fn with(&self, token: &str) -> Result<Connection, CommandError> {
+        let access = Access {
+            authority: self.authority.clone(),
+            ..Access::plain(self.url, token)
+        };
+        let output = Output::new(self.global.format);
+        Connection::to(access, self.global.workspace.clone(), output)
+    }
+
+    fn failed(&self) -> impl FnOnce(pacemaker_client::Error) -> CommandError {
+        let (url, doing) = (self.url.to_owned(), self.doing.clone());
+        move |error| CommandError::api(doing, &url, &error)
+    }
+}
+
+/// Finds a valid token and stores the login.
+pub(crate) async fn run(
+    arguments: &LoginArguments,
+    global: &GlobalArguments,
+) -> Result<(), CommandError> {
+    let mut logins = Logins::load()?;
+    let url = &meant_url(&arguments.cluster, &logins)?;
+    let place = LoginTarget {
+        url,
+        authority: authority(arguments, global, &logins, url).await?,
+        global,
+        doing: format!("log in to {url}"),
+    };
+    let (token, cluster) = enter(&place, arguments, &logins).await?;
+
+    let mut login = Login::new(token, place.authority.clone());
+    if login.authority.is_some() {
+        // With these, the first command already knows all pacemakers.
+        let client = place.with(&login.token)?.client;
+        if let Ok(endpoints) = client.pacemakers().await {
+            login.endpoints = endpoints;
+            login.refreshed = now();
+        }
+    }
+    logins.choose(url, Some(login));
+    let path = logins.save()?;
+    Output::new(global.format).result(
+        &serde_json::json!({ "url": url, "cluster": cluster.id, "file": path }),
+        |_| format!("Logged in to {url} (cluster {}).", cluster.id),
+    )
+}
+
+/// Returns a valid token: a known one, or a new one for a person who logs in.
+async fn enter(
+    place: &LoginTarget<'_>,
+    arguments: &LoginArguments,
+    logins: &Logins,
+) -> Result<(String, ClusterView), CommandError> {
+    let mut secrets = Secrets::new(&place.doing);
+    let how = match arguments {
+        LoginArguments {
+            user: Some(name), ..
+        } => Some(LoginMethod::Password(name.clone(), arguments.new_password)),
+        LoginArguments {
+            invitation: true, ..
+        } => Some(LoginMethod::Invitation),
+        LoginArguments { device: true, .. } => Some(LoginMethod::Device),
+        _ => None,
+    };
+    if let Some(how) = how {
+        return user::log_in(place, how, &mut secrets).await;
+    }
+    let token = if arguments.token_stdin {
+        Some(secrets.token()?)
+    } else {
+        let known = logins.get(place.url).map(|login| login.token.clone());
+        token_variable().or(known)
+    };
+    if let Some(token) = token {
+        let asked = place.with(&token)?.client.cluster().await;
+        let is_refused = |error: &pacemaker_client::Error| {
+            let problem = error.problem();
+            problem.is_some_and(|problem| problem.status == 401)
+        };
+        let may_ask = !arguments.token_stdin && std::io::stdin().is_terminal();
+        match asked {
+            // The login has expired, so the person has to log in again.
+            Err(error) if may_ask && is_refused(&error) => {}
+            asked => return Ok((token, asked.map_err(place.failed())?)),
+        }
+    }
+    let how = user::usual(place, logins).await?;
+    user::log_in(place, how, &mut secrets).await
+}
+
+/// Logs out, in the cluster and on this machine.
+pub(crate) async fn end(connection: &Connection) -> Result<(), CommandError> {
+    let url = &connection.url;
+    let ended = connection.client.change(&LOG_OUT, (), &(), None).await;
+    let is_over = |error: &pacemaker_client::Error| {
+        // Tokens for programs remain valid; only this machine forgets them.
+        let problem = error.problem();
+        problem.is_some_and(|problem| problem.status == 401 || problem.code == "no_session")
+    };
+    match ended {
+        Err(error) if !is_over(&error) => {
+            return Err(connection.failed(format!("log out of {url}"))(error));
+        }
+        Ok(()) | Err(_) => {}
+    }
+    let mut logins = Logins::load()?;
+    logins.forget(url);
+    logins.save()?;
+    let result = serde_json::json!({ "url": url });
+    let output = connection.output;
+    output.result(&result, |_| format!("Logged out of {url}."))
+}
+
+/// The authority's certificate (PEM): from a file, fetched and checked, or from an earlier login.
+async fn authority(
+    arguments: &LoginArguments,
+    global: &GlobalArguments,
+    logins: &Logins,
+    url: &str,
+) -> Result<Option<String>, CommandError> {
+    if !url.starts_with("https://") {
+        return Ok(None);
+    }
+    if let Some(path) = &global.ca {
+        return read_authority(path).map(Some);
+    }
+    let Some(fingerprint) = &arguments.fingerprint else {
+        return Ok(logins.get(url).and_then(|login| login.authority.clone()));
+    };
+    fetch_authority(url, fingerprint)
+        .await
+        .map(Some)
+        .map_err(|error| {
+            let doing = format!("fetch the authority's certificate from {url}");
+            match error {
+                TlsError::OtherAuthority { .. } => CommandError::new(
+                    code::OTHER_CLUSTER,
+                    doing,
+                    "its fingerprint is different, so the token was not sent",
+                ),
+                error => CommandError::new(code::UNREACHABLE, doing, cause_of(&error)),
+            }
+        })
+}

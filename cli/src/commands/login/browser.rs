@@ -1,0 +1,238 @@
+//! Logs in at an OpenID Connect provider, with the browser of this machine or of another one.
+
+use std::convert::Infallible;
+use std::io::{self, Write as _};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use common::api::sessions::LogInProof;
+use common::api::users::ProviderView;
+use common::digest::Digest;
+use host::printable;
+use http_body_util::Full;
+use hyper::body::{Bytes, Incoming};
+use hyper::service::service_fn;
+use hyper::{Request, Response};
+use hyper_util::rt::TokioIo;
+use openidconnect::ClientId;
+use openidconnect::core::{CoreClient, CoreDeviceAuthorizationResponse, CoreTokenResponse};
+use pacemaker_client::openid::{Http, Login, Metadata, ProviderError, proof, scopes};
+use tokio::net::TcpListener;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use crate::terminal::browser::open;
+
+/// The port for the browser's redirect. It is fixed, so that every provider can register the address.
+const PORT: u16 = 4259;
+/// How long a person may take to log in.
+const PATIENCE: Duration = Duration::from_secs(10 * 60);
+/// How long to wait until the browser has the last page.
+const PAGE_PATIENCE: Duration = Duration::from_secs(1);
+/// The page that the browser shows after a login.
+const DONE: &str = "<!doctype html><meta charset=utf-8><title>Paasmaker</title>\
+                    <p>You are logged in. This window can be closed.</p>";
+/// The page after a failed login.
+const NOT_DONE: &str = "<!doctype html><meta charset=utf-8><title>Paasmaker</title>\
+                        <p>You are not logged in. The terminal shows why.</p>";
+
+/// The machine whose browser is used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum BrowserLocation {
+    Here,
+    /// Another machine.
+    Elsewhere,
+}
+
+/// Lets a person log in, and returns the proof that the provider signed.
+pub(super) async fn log_in(
+    provider: &ProviderView,
+    browser: BrowserLocation,
+    login: &Digest,
+) -> Result<LogInProof, ProviderError> {
+    let issuer = provider.issuer.as_deref();
+    let issuer = issuer.ok_or_else(|| {
+        ProviderError(
+            "the cluster has no provider: log in with a password and --user NAME".to_owned(),
+        )
+    })?;
+    let http = Http::new(issuer)?;
+    let metadata = http.discover(issuer).await?;
+    match browser {
+        BrowserLocation::Here => {
+            with_browser(&http, metadata, provider.client.clone(), login).await
+        }
+        BrowserLocation::Elsewhere => {
+            let client = ClientId::new(provider.client.clone());
+            proof(&with_device(&http, metadata, client).await?)
+        }
+    }
+}
+
+async fn with_browser(
+    http: &Http,
+    metadata: Metadata,
+    client: String,
+    login: &Digest,
+) -> Result<LogInProof, ProviderError> {
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, PORT));
+    let listener = TcpListener::bind(address).await.map_err(|error| {
+        ProviderError(format!(
+            "the browser must return to port {PORT}, which is not available: {error}"
+        ))
+    })?;
+    let asked = Login {
+        metadata,
+        client,
+        back: format!("http://{address}/"),
+    };
+    let begun = asked.clone().begin(login)?;
+    say(&format!("log in with the browser: {}", begun.url))?;
+    open(&begun.url);
+    let code = tokio::time::timeout(PATIENCE, come_back(&listener, &begun.state)).await;
+    let code = code.map_err(|_| ProviderError("the login took too long".to_owned()))??;
+    asked.finish(http, code, &begun.verifier).await
+}
+
+/// Prints instructions, even with `--format json`, because the login cannot continue without them.
+fn say(text: &str) -> Result<(), ProviderError> {
+    let said = writeln!(io::stderr(), "{}", printable(text));
+    said.map_err(|error| ProviderError::of(&error))
+}
+
+/// Waits for the browser's redirect with a code for this login.
+async fn come_back(listener: &TcpListener, state: &str) -> Result<String, ProviderError> {
+    let (sender, mut answers) = mpsc::channel(1);
+    // Browsers open connections that they may never use.
+    let mut connections = JoinSet::new();
+    loop {
+        tokio::select! {
+            biased;
+            Some(answer) = answers.recv() => {
+                // Lets the browser receive its page first.
+                let last = connections.join_next();
+                tokio::time::timeout(PAGE_PATIENCE, last).await.map(drop).unwrap_or_default();
+                return answer;
+            }
+            accepted = listener.accept() => {
+                let Ok((stream, _)) = accepted else { continue };
+                let (sender, state) = (sender.clone(), state.to_owned());
+                let answer = service_fn(move |request: Request<Incoming>| {
+                    let found = code(request.uri().query().unwrap_or_default(), &state);
+                    let sender = sender.clone();
+                    async move { Ok::<_, Infallible>(page(found, &sender)) }
+                });
+                let connection = hyper::server::conn::http1::Builder::new()
+                    .keep_alive(false)
+                    .serve_connection(TokioIo::new(stream), answer);
+                connections.spawn(connection);
+            }
+        }
+    }
+}
+
+type LoginOutcome = Option<Result<String, ProviderError>>;
+
+fn page(
+    found: LoginOutcome,
+    sender: &mpsc::Sender<Result<String, ProviderError>>,
+) -> Response<Full<Bytes>> {
+    let (status, text) = match &found {
+        Some(Ok(_)) => (200, DONE),
+        Some(Err(_)) => (400, NOT_DONE),
+        // For example, browsers request an icon.
+        None => (404, ""),
+    };
+    if let Some(found) = found {
+        sender.try_send(found).unwrap_or_default();
+    }
+    let mut response = Response::new(Full::new(Bytes::from_static(text.as_bytes())));
+    *response.status_mut() = hyper::StatusCode::from_u16(status).unwrap_or_default();
+    let kind = hyper::header::HeaderValue::from_static("text/html; charset=utf-8");
+    response
+        .headers_mut()
+        .insert(hyper::header::CONTENT_TYPE, kind);
+    response
+}
+
+/// The code, or why there is none. `None` if the request does not belong to this login.
+fn code(query: &str, state: &str) -> LoginOutcome {
+    let url = openidconnect::url::Url::parse(&format!("http://localhost/?{query}")).ok()?;
+    let value = |wanted: &str| {
+        let mut pairs = url.query_pairs();
+        pairs
+            .find(|(name, _)| name == wanted)
+            .map(|(_, value)| value.into_owned())
+    };
+    if value("state")? != state {
+        return None;
+    }
+    if let Some(code) = value("code") {
+        return Some(Ok(code));
+    }
+    let why = value("error_description").or_else(|| value("error"));
+    let why = why.unwrap_or_else(|| "it gave no reason".to_owned());
+    Some(Err(ProviderError(format!(
+        "the provider refused the login: {why}"
+    ))))
+}
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the provider sets the polling interval"
+)]
+async fn with_device(
+    http: &Http,
+    metadata: Metadata,
+    client: ClientId,
+) -> Result<CoreTokenResponse, ProviderError> {
+    let begins = metadata.additional_metadata();
+    let begins = begins
+        .device_authorization_endpoint
+        .clone()
+        .ok_or_else(|| {
+            ProviderError(
+                "the provider does not support machines without a browser (no device flow)"
+                    .to_owned(),
+            )
+        })?;
+    let scopes = scopes(&metadata);
+    let client = CoreClient::from_provider_metadata(metadata, client, None)
+        .set_device_authorization_url(begins);
+    let question = client.exchange_device_code().add_scopes(scopes);
+    let details: Result<CoreDeviceAuthorizationResponse, _> = question.request_async(http).await;
+    let details = details.map_err(|error| ProviderError::of(&error))?;
+    let url = details.verification_uri_complete().map_or_else(
+        || details.verification_uri().to_string(),
+        |url| url.secret().clone(),
+    );
+    say(&format!(
+        "log in with the browser of any device: {url}\nand check that it shows this code: {}",
+        details.user_code().secret()
+    ))?;
+    let question = client.exchange_device_access_token(&details);
+    let question = question.map_err(|error| ProviderError::of(&error))?;
+    let answer = question.request_async(http, tokio::time::sleep, Some(PATIENCE));
+    answer.await.map_err(|error| ProviderError::of(&error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_belongs_to_this_login_ends_it() {
+        let found = |query: &str| match code(query, "mine") {
+            None => "nothing".to_owned(),
+            Some(Ok(code)) => format!("code {code}"),
+            Some(Err(error)) => error.to_string(),
+        };
+        assert_eq!(found("code=a%2Fb&state=mine"), "code a/b");
+        assert_eq!(found("code=stolen&state=other"), "nothing");
+        assert_eq!(found(""), "nothing");
+        assert_eq!(
+            found("state=mine&error=access_denied&error_description=No+entry"),
+            "the provider refused the login: No entry"
+        );
+    }
+}

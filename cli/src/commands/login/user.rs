@@ -1,0 +1,119 @@
+//! Logs in a person: with a password, an invitation, or at the provider.
+
+use std::io::IsTerminal as _;
+
+use agent::random_text;
+use common::api::account::CODE_REQUIRED;
+use common::api::sessions::{LOG_IN, LogInProof, LogInRequest};
+use common::api::users::PROVIDER;
+use common::api::{ClusterView, NoQuery};
+use common::digest::Digest;
+use common::user::PersonName;
+
+use super::browser::{self, BrowserLocation};
+use super::secrets::Secrets;
+use super::{LoginTarget, Logins};
+use crate::commands::token::MARK;
+use crate::error::{CommandError, code};
+
+/// How a person proves who they are.
+#[derive(Clone, Debug)]
+pub(super) enum LoginMethod {
+    /// With a password, and with a new one if the flag is set.
+    Password(PersonName, bool),
+    /// With a password, after asking for the name.
+    Ask,
+    /// With an invitation.
+    Invitation,
+    /// At the provider, with the browser of this machine.
+    Browser,
+    /// At the provider, with the browser of another machine.
+    Device,
+}
+
+/// The default way to log in to this cluster.
+pub(super) async fn usual(
+    place: &LoginTarget<'_>,
+    logins: &Logins,
+) -> Result<LoginMethod, CommandError> {
+    let asked = place.with("")?.client.get(&PROVIDER, (), &NoQuery {}).await;
+    let has_provider = match asked {
+        Ok(provider) => provider.issuer.is_some(),
+        // Clusters of an earlier release only support tokens.
+        Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => false,
+        Err(error) => return Err(place.failed()(error)),
+    };
+    match has_provider {
+        true if crate::terminal::browser::is_here() => Ok(LoginMethod::Browser),
+        true => Ok(LoginMethod::Device),
+        false if std::io::stdin().is_terminal() => Ok(LoginMethod::Ask),
+        false => {
+            let why = "there is no token for this cluster";
+            let error = CommandError::new(code::NOT_LOGGED_IN, &place.doing, why);
+            Err(error.next(logins.advice(place.url)))
+        }
+    }
+}
+
+/// Logs in, and returns the new token.
+pub(super) async fn log_in(
+    place: &LoginTarget<'_>,
+    how: LoginMethod,
+    secrets: &mut Secrets,
+) -> Result<(String, ClusterView), CommandError> {
+    let token = format!("{MARK}{}", random_text()?);
+    let hash = Digest::of(token.as_bytes());
+    let connection = place.with(&token)?;
+    let proof = match how {
+        LoginMethod::Password(name, is_new) => LogInProof::Password {
+            password: secrets.ask("Password")?,
+            code: None,
+            new_password: match is_new {
+                true => Some(secrets.choose("New password")?),
+                false => None,
+            },
+            name,
+        },
+        LoginMethod::Ask => {
+            let name: Result<PersonName, _> = secrets.name("Name")?.parse();
+            let name = name.map_err(|error| {
+                CommandError::new(code::NOT_LOGGED_IN, &place.doing, error.to_string())
+            })?;
+            LogInProof::Password {
+                name,
+                password: secrets.ask("Password")?,
+                code: None,
+                new_password: None,
+            }
+        }
+        LoginMethod::Invitation => LogInProof::Invitation {
+            invitation: secrets.ask("Invitation")?,
+            new_password: secrets.choose("New password")?,
+        },
+        LoginMethod::Browser | LoginMethod::Device => {
+            let asked = connection.client.get(&PROVIDER, (), &NoQuery {}).await;
+            let provider = asked.map_err(place.failed())?;
+            let where_to = match how {
+                LoginMethod::Device => BrowserLocation::Elsewhere,
+                _ => BrowserLocation::Here,
+            };
+            let said = browser::log_in(&provider, where_to, &hash).await;
+            said.map_err(|error| {
+                CommandError::new(code::NOT_LOGGED_IN, &place.doing, error.0)
+                    .next("try again, or use the browser of another machine with --device")
+            })?
+        }
+    };
+    let mut request = LogInRequest { hash, proof };
+    let mut session = connection.client.change(&LOG_IN, (), &request, None).await;
+    let problem = session.as_ref().err().and_then(|error| error.problem());
+    if problem.is_some_and(|problem| problem.code == CODE_REQUIRED)
+        && let LogInProof::Password { code, .. } = &mut request.proof
+    {
+        *code = Some(secrets.ask("Code from your authenticator app")?);
+        session = connection.client.change(&LOG_IN, (), &request, None).await;
+    }
+    session.map_err(place.failed())?;
+    let cluster = connection.client.cluster().await;
+    Ok((token, cluster.map_err(place.failed())?))
+}

@@ -1,0 +1,189 @@
+//! Prints the result of a search in the logs of all instances, or in those of the routers.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use common::api::ApplicationView;
+use common::api::logs::{LogEntry, LogLine, LogSearch};
+use common::time::{Span, Timestamp};
+use futures_util::{FutureExt as _, StreamExt as _};
+use jiff::Zoned;
+use pacemaker_client::tls::wall_clock;
+use tokio::time::MissedTickBehavior;
+
+use super::screen::Screen;
+use super::{LINES_SHOWN, LogsArguments, period};
+use crate::error::{CommandError, code};
+use crate::terminal::output::local;
+use crate::terminal::progress::write_stderr;
+
+/// The time between two searches for new requests.
+const REQUESTS_INTERVAL: Duration = Duration::from_secs(1);
+/// The overlap of consecutive searches for requests: routers write their lines late, and their clocks differ.
+const REQUESTS_OVERLAP: Span = Span::seconds(5);
+
+/// The most that this computer's clock may be ahead of a router's. If no requests come, each search reads this far back.
+const CLOCK_DIFFERENCE: Span = Span::seconds(60);
+
+/// The search that the arguments describe.
+pub(super) fn of(arguments: &LogsArguments) -> Result<LogSearch, CommandError> {
+    let (since, until) = (arguments.since.as_deref(), arguments.until.as_deref());
+    let (since, until) = period::parse(since, until, &Zoned::now())
+        .map_err(|why| CommandError::new(code::USAGE, "search the logs", why))?;
+    let is_narrowed = until.is_some() || arguments.grep.is_some() || arguments.request.is_some();
+    let is_whole = since.is_some() || (is_narrowed && !arguments.follow);
+    Ok(LogSearch {
+        since,
+        until,
+        grep: arguments.grep.clone(),
+        instance_type: arguments.instance_type.clone(),
+        instance: arguments.instance,
+        tail: arguments
+            .lines
+            .or_else(|| (!is_whole).then_some(LINES_SHOWN)),
+        requests: arguments.requests,
+        request: arguments.request.as_ref().map(|id| id.trim().to_owned()),
+    })
+}
+
+/// Prints all lines that match, or a note that there are none.
+pub(super) async fn print_all(
+    screen: &mut Screen<'_>,
+    arguments: &LogsArguments,
+    view: &ApplicationView,
+) -> Result<(), CommandError> {
+    let search = of(arguments)?;
+    let mut is_empty = true;
+    let note_line = |_: &LogLine| {
+        is_empty = false;
+        true
+    };
+    print(screen, view, &search, note_line).await?;
+    if is_empty {
+        let what = if search.requests { "requests" } else { "lines" };
+        let since = search.since.map(|time| format!(" since {}", local(time)));
+        let until = search.until.map(|time| format!(" until {}", local(time)));
+        let period = since.unwrap_or_default() + &until.unwrap_or_default();
+        write_stderr(&format!("note: found no {what}{period}"));
+    }
+    Ok(())
+}
+
+/// Prints the lines of a search that `is_shown` accepts, and its warnings.
+pub(super) async fn print(
+    screen: &mut Screen<'_>,
+    view: &ApplicationView,
+    search: &LogSearch,
+    is_shown: impl FnMut(&LogLine) -> bool,
+) -> Result<(), CommandError> {
+    print_once(
+        screen,
+        ApplicationSearch { view, search },
+        &mut BTreeSet::new(),
+        is_shown,
+    )
+    .await
+}
+
+/// A search in the logs of one application.
+#[derive(Clone, Copy)]
+struct ApplicationSearch<'a> {
+    view: &'a ApplicationView,
+    search: &'a LogSearch,
+}
+
+/// The same, without the warnings that are in `warned`.
+async fn print_once(
+    screen: &mut Screen<'_>,
+    ApplicationSearch { view, search }: ApplicationSearch<'_>,
+    warned: &mut BTreeSet<String>,
+    mut is_shown: impl FnMut(&LogLine) -> bool,
+) -> Result<(), CommandError> {
+    let (connection, doing) = (
+        screen.connection,
+        format!("search the logs of `{}`", view.name),
+    );
+    screen.prefixed = search.instance.is_none() && !search.requests;
+    let entries = connection.client.search_logs(view.id, search).await;
+    let mut entries = entries.map_err(connection.failed(&doing))?;
+    loop {
+        let entry = if let Some(entry) = entries.next().now_or_never() {
+            entry
+        } else {
+            screen.flush()?;
+            entries.next().await
+        };
+        match entry {
+            Some(Ok(LogEntry::Line(line))) if is_shown(&line) => screen.print_found(&line)?,
+            Some(Ok(LogEntry::Warning { warning })) if warned.insert(warning.clone()) => {
+                screen.flush()?;
+                write_stderr(&format!("warning: {warning}"));
+            }
+            Some(Ok(_)) => {}
+            Some(Err(_)) => {
+                let error = CommandError::new(
+                    code::UNREACHABLE,
+                    doing,
+                    "the connection to the pacemaker broke off",
+                );
+                return Err(
+                    error.next("repeat the search; `--since` continues at the last line's time")
+                );
+            }
+            None => return screen.flush(),
+        }
+    }
+}
+
+/// Prints requests as the routers log them.
+pub(super) async fn follow_requests(
+    screen: &mut Screen<'_>,
+    arguments: &LogsArguments,
+    view: &ApplicationView,
+) -> Result<(), CommandError> {
+    let mut search = of(arguments)?;
+    let mut interval = tokio::time::interval(REQUESTS_INTERVAL);
+    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut shown, mut warned) = (BTreeSet::<(Timestamp, String)>::new(), BTreeSet::new());
+    // Requests before this time were left out on purpose.
+    let mut floor = None;
+    while !screen.connection.output.is_abandoned() {
+        interval.tick().await;
+        let began = wall_clock();
+        let is_cut = search.tail.is_some();
+        let is_new = |line: &LogLine| {
+            let recent = line.time.before(REQUESTS_OVERLAP).before(REQUESTS_OVERLAP);
+            if is_cut {
+                floor.get_or_insert(line.time);
+            }
+            while shown.first().is_some_and(|(time, _)| *time < recent) {
+                shown.pop_first();
+            }
+            shown.insert((line.time, line.line.clone()))
+        };
+        match print_once(
+            screen,
+            ApplicationSearch {
+                view,
+                search: &search,
+            },
+            &mut warned,
+            is_new,
+        )
+        .await
+        {
+            Err(error) if error.code == code::UNREACHABLE => continue,
+            printed => printed?,
+        }
+        if search.tail.take() == Some(0) {
+            floor = Some(began);
+        }
+        let newest = shown.last().map(|(time, _)| *time).unwrap_or_default();
+        let newest = newest.max(began.before(CLOCK_DIFFERENCE));
+        search.since = search
+            .since
+            .max(floor)
+            .max(Some(newest.before(REQUESTS_OVERLAP)));
+    }
+    Ok(())
+}

@@ -1,0 +1,159 @@
+//! Makes a machine a node: it creates a cluster, restores one, or joins one.
+//!
+//! The ports that are chosen here are saved with the node, like flags. `paasmaker.yml` is never edited, and what it
+//! sets takes precedence.
+
+use std::net::{Ipv4Addr, TcpListener};
+use std::time::Duration;
+use std::{fs, io};
+
+use agent::{NodeDirectory, NodePlan, NodeSettings, random_text};
+use common::api::tokens::{CREATE, CreateToken};
+use common::digest::Digest;
+use common::rights::UserRole;
+use common::secret::Secret;
+use common::time::Timestamp;
+use futures_util::future::join_all;
+use pacemaker_client::fetch_authority;
+use tokio::time::{Instant, timeout};
+
+use super::{facts, service};
+use crate::commands::cluster::init;
+use crate::commands::token::MARK;
+use crate::connection::Connection;
+use crate::connection::access::GlobalArguments;
+use crate::error::{CommandError, code};
+
+/// The usual ports, each followed by the one to take if another program has it.
+const HTTP_PORTS: [u16; 2] = [80, 4253];
+const HTTPS_PORTS: [u16; 2] = [443, 4254];
+const SSH_PORTS: [u16; 2] = [2222, 4252];
+/// The file in the data directory with the token of a join that is under way.
+const JOIN_TOKEN: &str = "join-token";
+/// The longest wait for a pacemaker to show that it is alive.
+const ANSWER_PATIENCE: Duration = Duration::from_secs(3);
+/// The longest wait for a leader after a pacemaker has started.
+const LEADER_PATIENCE: Duration = Duration::from_secs(30);
+/// The time between two attempts meanwhile.
+const ATTEMPT_INTERVAL: Duration = Duration::from_millis(200);
+
+pub(super) fn create(hostname: &str) -> Result<(), CommandError> {
+    init::create_with_defaults(hostname, prepare()?.0)
+}
+
+/// Restores the backup on standard input, which was `made` then.
+pub(super) async fn restore(
+    made: Timestamp,
+    passphrase: Option<&Secret>,
+) -> Result<(), CommandError> {
+    let (given, settings) = prepare()?;
+    let data = facts::data_directory()?;
+    let directory = NodeDirectory::lock(&data)?;
+    let marked = host::write_private(&data.join(facts::RESTORING), made.0.to_string().as_bytes());
+    marked.map_err(|error| CommandError::file("begin the restore", &error))?;
+    Ok(agent::restore(
+        &directory,
+        agent::BackupInput {
+            backup: &mut io::stdin().lock(),
+            passphrase,
+        },
+        settings,
+        given,
+    )
+    .await?)
+}
+
+pub(super) fn end_restore() -> Result<(), CommandError> {
+    let removed = host::remove_if_present(&facts::data_directory()?.join(facts::RESTORING));
+    removed.map_err(|error| CommandError::file("end the restore", &error))
+}
+
+/// The first of these addresses at which a pacemaker with this authority responds.
+pub(crate) async fn find_pacemaker(apis: &[String], fingerprint: &Digest) -> Option<String> {
+    let asked = apis.iter().map(async |api| {
+        let response = timeout(ANSWER_PATIENCE, fetch_authority(api, fingerprint)).await;
+        matches!(response, Ok(Ok(_))).then(|| api.clone())
+    });
+    join_all(asked).await.into_iter().flatten().next()
+}
+
+/// Joins. If an interrupted run has made this machine a node, the cluster accepts only the token of that run.
+pub(super) async fn join(token: &Secret) -> Result<(), CommandError> {
+    let (given, settings) = prepare()?;
+    let data = facts::data_directory()?;
+    let (directory, saved) = (NodeDirectory::lock(&data)?, data.join(JOIN_TOKEN));
+    let failed = |error| CommandError::file("keep the join token", &error);
+    let has_joined = match fs::read_to_string(&saved) {
+        Ok(earlier) => agent::join(&directory, &earlier, &settings, &given)
+            .await
+            .is_ok(),
+        Err(_) => false,
+    };
+    if !has_joined {
+        host::write_private(&saved, token.reveal().as_bytes()).map_err(failed)?;
+        agent::join(&directory, token.reveal(), &settings, &given).await?;
+    }
+    host::remove_if_present(&saved).map_err(failed)
+}
+
+/// Checks that the machine is free. Returns the settings that are chosen for it, and all of its settings.
+fn prepare() -> Result<(NodeSettings, NodeSettings), CommandError> {
+    let refuse = |why: String| CommandError::new(code::IN_USE, "make the machine a node", why);
+    if let Some(node) = facts::node()? {
+        return Err(refuse(format!("it already is node {}", node.id)));
+    }
+    let configured = facts::configured()?;
+    let api = NodePlan::new(configured.clone(), &[])?.listen;
+    if let Err(error) = TcpListener::bind(api) {
+        let next =
+            "stop the program that uses it, or set `advertise` in /etc/paasmaker/paasmaker.yml";
+        return Err(refuse(format!("could not listen on {api}: {error}")).next(next));
+    }
+    // An agent without a cluster is restarted again and again, and locks the data directory each time.
+    service::systemctl(&["stop"])?;
+    end_restore()?;
+    let free = |[usual, other]: [u16; 2]| {
+        let is_free = TcpListener::bind((Ipv4Addr::UNSPECIFIED, usual)).is_ok();
+        Some(if is_free { usual } else { other })
+    };
+    let mut given = NodeSettings {
+        router_port: configured.router_port.or_else(|| free(HTTP_PORTS)),
+        router_https_port: configured.router_https_port.or_else(|| free(HTTPS_PORTS)),
+        ssh_port: configured.ssh_port.or_else(|| free(SSH_PORTS)),
+        ..NodeSettings::default()
+    };
+    if configured.router_port.is_none()
+        && configured.trusted_clients.is_none()
+        && given.router_port != Some(HTTP_PORTS[0])
+    {
+        // The web server on port 80 will forward requests.
+        given.trusted_clients = Some(vec!["127.0.0.1/32".to_owned()]);
+    }
+    Ok((given.clone(), given.or(configured)))
+}
+
+/// Creates an administrator's token with the node's certificate.
+pub(super) async fn create_token(
+    name: String,
+    global: &GlobalArguments,
+) -> Result<Secret, CommandError> {
+    let connection = Connection::of_node(&facts::data_directory()?, global)?;
+    let token = format!("{MARK}{}", random_text()?);
+    let request = CreateToken {
+        name,
+        hash: Digest::of(token.as_bytes()),
+        role: UserRole::Admin,
+        workspace: None,
+        application: None,
+        ttl: None,
+    };
+    let deadline = Instant::now() + LEADER_PATIENCE;
+    loop {
+        match connection.client.change(&CREATE, (), &request, None).await {
+            Ok(_) => return Ok(Secret::new(token)),
+            Err(error) if error.is_unreachable() && Instant::now() < deadline => {}
+            Err(error) => return Err(connection.failed("create your token")(error)),
+        }
+        tokio::time::sleep_until(Instant::now() + ATTEMPT_INTERVAL).await;
+    }
+}

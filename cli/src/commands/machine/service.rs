@@ -1,0 +1,295 @@
+//! Installs `pm` and its systemd service, and starts or restarts the agent.
+
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use agent::handover;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use crate::error::{CommandError, code};
+use crate::terminal::progress::write_stderr;
+
+/// The path of `pm` as `install.sh` installs it, and as the Debian package does.
+pub(crate) const PROGRAMS: [&str; 2] = ["/usr/local/bin/pm", "/usr/bin/pm"];
+/// The caller's `pm`, until it is installed.
+pub(crate) const UPLOADED: &str = "/usr/local/lib/paasmaker/pm.uploaded";
+/// The `pm` that ran before the last upgrade.
+pub(crate) const PREVIOUS: &str = "/usr/local/lib/paasmaker/pm.previous";
+const UNIT: &str = "/etc/systemd/system/paasmaker.service";
+const PACKAGE_UNIT: &str = "/usr/lib/systemd/system/paasmaker.service";
+/// The first line of a unit that may be replaced.
+const UNIT_MARK: &str = "# Installed by `pm up`, and replaced at each upgrade. To change it, use `systemctl edit paasmaker`.\n";
+const CONFIGURATION: &str = "/etc/paasmaker/paasmaker.yml";
+const ENVIRONMENT: &str = "/etc/paasmaker/environment";
+/// The settings on which the steps depend, as variables without `PM_`.
+const SETTINGS: [&str; 6] = [
+    "DATA_DIR",
+    "CONFIG",
+    "ADVERTISE",
+    "LISTEN",
+    "ROUTER_PORT",
+    "ROUTER_HTTPS_PORT",
+];
+/// The longest wait for an agent to start. It takes a second, and more with thousands of instances to take over.
+const START_PATIENCE: Duration = Duration::from_secs(45);
+/// The time between two looks meanwhile.
+const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The `pm` that the service runs.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct InstalledProgram {
+    pub(crate) path: PathBuf,
+    /// The version of the agent; none if it is not running.
+    pub(crate) version: Option<String>,
+    /// True if the agent runs a copy of this very program.
+    pub(crate) is_this: bool,
+}
+
+pub(super) fn check_systemd() -> Result<(), CommandError> {
+    if Path::new("/run/systemd/system").is_dir() {
+        return Ok(());
+    }
+    let error = CommandError::new(
+        code::FAILED,
+        "install the service",
+        "the machine does not run systemd",
+    );
+    Err(error.next("set it up by hand, as docs/operations/nodes.md describes"))
+}
+
+/// Refuses a service with flags or variables that the steps would not see. It might look like an empty machine.
+pub(super) fn check_settings() -> Result<(), CommandError> {
+    let unit = systemctl(&["show", "--property=ExecStart,Environment"])?;
+    let file = fs::read_to_string(ENVIRONMENT).unwrap_or_default();
+    match hidden_setting(&format!("{unit}\n{file}")) {
+        Some(key) => {
+            let why = format!("its unit or {ENVIRONMENT} sets `{key}`");
+            let error = CommandError::new(code::FAILED, "read the settings of the service", why);
+            Err(error.next(format!("move that setting to {CONFIGURATION}")))
+        }
+        None => Ok(()),
+    }
+}
+
+/// The key of the first setting that appears in the text as a flag or a variable.
+fn hidden_setting(text: &str) -> Option<String> {
+    let lines = text
+        .lines()
+        .filter(|line| !line.trim_start().starts_with(['#', ';']));
+    let words: Vec<&str> = lines
+        .flat_map(|line| line.split([' ', '\t', '=', '"']))
+        .collect();
+    SETTINGS.iter().find_map(|name| {
+        let key = name.to_ascii_lowercase();
+        let forms = [format!("PM_{name}"), format!("--{}", key.replace('_', "-"))];
+        forms
+            .iter()
+            .any(|form| words.contains(&form.as_str()))
+            .then_some(key)
+    })
+}
+
+pub(super) fn installed() -> InstalledProgram {
+    let running = running_program();
+    let printed = running
+        .iter()
+        .find_map(|program| Command::new(program).arg("--version").output().ok());
+    let printed = printed.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
+    InstalledProgram {
+        path: program_path(),
+        version: printed.and_then(|text| Some(text.trim().strip_prefix("pm ")?.to_owned())),
+        is_this: running.as_deref().is_some_and(is_this_program),
+    }
+}
+
+/// The agent's program, even if its file has been replaced.
+fn running_program() -> Option<PathBuf> {
+    main_process().map(|process| format!("/proc/{process}/exe").into())
+}
+
+fn is_this_program(path: &Path) -> bool {
+    let own = Path::new("/proc/self/exe");
+    is_same_file(path, own)
+        || fs::read(path).is_ok_and(|bytes| fs::read(own).is_ok_and(|own| own == bytes))
+}
+
+/// The program that the unit names, so that a package or a manual installation is upgraded in its place.
+fn program_path() -> PathBuf {
+    let command = systemctl(&["show", "--value", "--property=ExecStart"]).unwrap_or_default();
+    let path = command
+        .split_whitespace()
+        .find_map(|word| word.strip_prefix("path="));
+    path.filter(|path| path.ends_with("/pm"))
+        .unwrap_or(PROGRAMS[0])
+        .into()
+}
+
+/// Installs what is missing. The program of a node is replaced only by an upgrade. Returns the path of this program.
+pub(super) fn install(is_node: bool) -> Result<PathBuf, CommandError> {
+    let failed = |error| CommandError::file("install pm and its service", &error);
+    let (own, target) = (std::env::current_exe().map_err(failed)?, program_path());
+    if !Path::new(CONFIGURATION).exists()
+        && !Path::new(CONFIGURATION).with_extension("yaml").exists()
+    {
+        let sample = include_bytes!("../../../../packaging/paasmaker.yml");
+        host::write_private(Path::new(CONFIGURATION), sample).map_err(failed)?;
+    }
+    if !Path::new(UNIT).exists() && !Path::new(PACKAGE_UNIT).exists() {
+        write_unit()?;
+    }
+    if is_node && target.exists() {
+        return Ok(own);
+    }
+    replace_program(&own, &target).map_err(failed)?;
+    Ok(target)
+}
+
+fn write_unit() -> Result<(), CommandError> {
+    let text = [
+        UNIT_MARK,
+        include_str!("../../../../packaging/paasmaker.service"),
+    ]
+    .concat();
+    replace(Path::new(UNIT), text.as_bytes(), 0o644)
+        .map_err(|error| CommandError::file(format!("write {UNIT}"), &error))?;
+    run(Command::new("systemctl").arg("daemon-reload")).map(drop)
+}
+
+/// Puts a program in place.
+fn replace_program(new: &Path, target: &Path) -> io::Result<()> {
+    if is_same_file(new, target) {
+        return Ok(());
+    }
+
+    replace(target, File::open(new)?, 0o755)?;
+    host::remove_if_present(Path::new(UPLOADED))
+}
+
+/// Replaces a file in one step, even a program that is running.
+fn replace(target: &Path, mut content: impl io::Read, mode: u32) -> io::Result<()> {
+    let directory = target.parent().unwrap_or(target);
+    fs::create_dir_all(directory)?;
+    let mut partial = tempfile::NamedTempFile::new_in(directory)?;
+    io::copy(&mut content, partial.as_file_mut())?;
+    partial
+        .as_file()
+        .set_permissions(Permissions::from_mode(mode))?;
+    partial.as_file().sync_all()?;
+    partial.persist(target)?;
+    host::sync_directory(directory)
+}
+
+fn is_same_file(one: &Path, other: &Path) -> bool {
+    let identity = |path| fs::metadata(path).map(|file| (file.dev(), file.ino())).ok();
+    identity(one).is_some() && identity(one) == identity(other)
+}
+
+/// Enables and starts the service, and waits until the agent runs.
+pub(super) async fn start(data: &Path) -> Result<(), CommandError> {
+    systemctl(&["enable", "--now"])?;
+    wait_for_agent(data).await
+}
+
+/// Installs this program, and restarts the agent while its router's `ports` stay open.
+pub(super) async fn upgrade(data: &Path, ports: &[u16]) -> Result<(), CommandError> {
+    if let Some(running) = running_program().filter(|running| !is_this_program(running)) {
+        let kept = File::open(running).and_then(|old| replace(Path::new(PREVIOUS), old, 0o755));
+        kept.map_err(|error| CommandError::file("keep the previous pm", &error))?;
+    }
+    let held = main_process().map(|agent| handover::hold(data, agent, ports));
+    let _held = match held.transpose() {
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::Unsupported | io::ErrorKind::PermissionDenied
+            ) =>
+        {
+            write_stderr(&format!(
+                "notice: the router refuses connections during its restart, because the system cannot pass its ports on: {error}"
+            ));
+            None
+        }
+        held => held.map_err(|error| {
+            CommandError::file("keep the router's ports open during the restart", &error)
+        })?,
+    };
+    let replaced = std::env::current_exe().and_then(|own| replace_program(&own, &program_path()));
+    replaced.map_err(|error| CommandError::file("install the new pm", &error))?;
+    if fs::read_to_string(UNIT).is_ok_and(|text| text.starts_with(UNIT_MARK)) {
+        write_unit()?;
+    }
+    systemctl(&["restart"])?;
+    wait_for_agent(data).await
+}
+
+/// Waits until the service's process has started all its roles.
+async fn wait_for_agent(data: &Path) -> Result<(), CommandError> {
+    let deadline = Instant::now() + START_PATIENCE;
+    let restarts = || systemctl(&["show", "--value", "--property=NRestarts"]);
+    let before = restarts()?;
+    while Instant::now() < deadline && restarts()? == before {
+        let running = agent::running_node(data);
+        if running.is_ok_and(|(_, addresses)| Some(addresses.pid) == main_process()) {
+            return Ok(());
+        }
+        tokio::time::sleep_until(Instant::now() + LOOK_INTERVAL).await;
+    }
+    let journal =
+        run(Command::new("journalctl").args(["--unit=paasmaker", "--lines=12", "--output=cat"]));
+    let why = format!(
+        "it ended, or took too long:\n{}",
+        journal.unwrap_or_else(|error| error.why.clone())
+    );
+    Err(CommandError::new(code::FAILED, "start the agent", why))
+}
+
+fn main_process() -> Option<u32> {
+    let printed = systemctl(&["show", "--value", "--property=MainPID"]).ok()?;
+    printed.trim().parse().ok().filter(|process| *process != 0)
+}
+
+/// Runs `systemctl` for the service.
+pub(super) fn systemctl(arguments: &[&str]) -> Result<String, CommandError> {
+    run(Command::new("systemctl")
+        .args(arguments)
+        .arg("paasmaker.service"))
+}
+
+/// Runs a program of the system, and returns its output.
+pub(super) fn run(command: &mut Command) -> Result<String, CommandError> {
+    let doing = format!("run {}", command.get_program().display());
+    let output = command.stdin(Stdio::null()).output();
+    let output = output.map_err(|error| CommandError::file(&doing, &error))?;
+    if !output.status.success() {
+        return Err(CommandError::new(
+            code::FAILED,
+            doing,
+            String::from_utf8_lossy(&output.stderr),
+        ));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_are_found_as_flags_and_variables_but_not_in_comments() {
+        for (text, key) in [
+            (
+                "argv[]=/usr/bin/pm agent --data-dir=/srv ;",
+                Some("data_dir"),
+            ),
+            ("Environment=A=1 PM_ROUTER_PORT=80", Some("router_port")),
+            ("# PM_DATA_DIR=/srv\nPM_JOIN=token", None),
+        ] {
+            assert_eq!(hidden_setting(text).as_deref(), key, "{text}");
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! `pm app new`: creates a project from a template.
+
+mod included;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, IsTerminal as _, Write as _};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use common::id::ApplicationName;
+use common::template::{NAME, QUESTIONS_FILE, Question, fill, questions};
+
+use self::included::INCLUDED;
+use crate::error::{CommandError, code};
+use crate::projects::manifest::MANIFEST_FILE;
+use crate::projects::source::{Source, is_repository};
+use crate::projects::temporary::TemporaryDirectory;
+use crate::terminal::output::Output;
+use crate::terminal::{text_file, value};
+
+/// Larger files are not pages or code, and are copied without a look for placeholders.
+const FILLED_MAX_BYTES: u64 = 1 << 20;
+
+/// Arguments of `pm app new`.
+#[derive(Debug, Args)]
+pub(crate) struct NewArguments {
+    /// The name of the application, and of the new directory.
+    name: ApplicationName,
+    /// The template: django, express, static, or a repository, archive or directory.
+    #[arg(long, value_name = "TEMPLATE", value_parser = value::path())]
+    from: PathBuf,
+    /// The branch or tag of the repository.
+    #[arg(long)]
+    branch: Option<String>,
+    /// The answer to a question of the template; may be repeated.
+    #[arg(long = "set", value_name = "NAME=ANSWER", value_parser = value::pair)]
+    answers: Vec<(String, String)>,
+}
+
+pub(crate) fn run(arguments: &NewArguments, output: Output) -> Result<(), CommandError> {
+    let NewArguments { name, from, .. } = arguments;
+    let doing = format!("create the project `{name}`");
+    let failed = |error: io::Error| CommandError::file(&doing, &error);
+    let target = Path::new(name.as_str());
+    if target.symlink_metadata().is_ok() {
+        return Err(
+            CommandError::new(code::FILE, doing, format!("{name} already exists here"))
+                .next("choose another name"),
+        );
+    }
+    let scratch = TemporaryDirectory::new().map_err(failed)?;
+    let source = if let Some((_, files)) = INCLUDED.iter().find(|(own, _)| Path::new(own) == from) {
+        write_all(scratch.path(), files).map_err(failed)?;
+        Source::open(scratch.path(), None, None)?
+    } else if from.exists() || is_repository(&from.to_string_lossy()) {
+        Source::open(from, arguments.branch.as_deref(), None)?
+    } else {
+        let names: Vec<&str> = INCLUDED.iter().map(|(name, _)| *name).collect();
+        let why = format!("there is no template `{}`", from.display());
+        return Err(CommandError::new(code::USAGE, doing, why)
+            .next(format!("choose {}, or name a repository", names.join(", "))));
+    };
+    source.check_links(&doing)?;
+    let answers = ask_all(&source.directory.join(QUESTIONS_FILE), arguments, &doing)?;
+    // The template may contain the new directory, so that appears only when it is complete.
+    let partial = PathBuf::from(format!(".{name}.{}.partial", std::process::id()));
+    let copied = copy(&source.directory, &partial, &answers)
+        .and_then(|()| finish(&partial, name))
+        .and_then(|()| fs::rename(&partial, target));
+    copied
+        .or_else(|error| host::remove_if_present(&partial).and(Err(error)))
+        .map_err(failed)?;
+    output.result(&serde_json::json!({ "path": target }), |_| {
+        format!("Created {name}/. `pm deploy {name}` deploys it.")
+    })
+}
+
+fn write_all(directory: &Path, files: &[(&str, &str)]) -> io::Result<()> {
+    files.iter().try_for_each(|(path, text)| {
+        let path = directory.join(path);
+        fs::create_dir_all(path.parent().unwrap_or(directory))?;
+        fs::write(path, text)
+    })
+}
+
+/// The answers to the questions in a file, if it exists: from the arguments, the user, or the defaults.
+fn ask_all(
+    file: &Path,
+    arguments: &NewArguments,
+    doing: &str,
+) -> Result<BTreeMap<String, String>, CommandError> {
+    let refused = |why: String| CommandError::new(code::USAGE, doing, why);
+    let all = if file.exists() {
+        questions(&text_file::read(file)?).map_err(refused)?
+    } else {
+        Vec::new()
+    };
+    let mut given: BTreeMap<_, _> = arguments.answers.iter().cloned().collect();
+    if let Some(name) = given
+        .keys()
+        .find(|name| all.iter().all(|one| one.name != **name))
+    {
+        return Err(refused(format!("the template has no question `{name}`")));
+    }
+    let mut answers = BTreeMap::from([(NAME.to_owned(), arguments.name.to_string())]);
+    for Question {
+        name,
+        prompt,
+        default,
+    } in all.into_iter().filter(|one| one.name != NAME)
+    {
+        let default = default.map(|text| fill(&text, &answers, ""));
+        let typed = match given.remove(&name) {
+            None if io::stdin().is_terminal() => ask(&prompt, default.as_deref())
+                .map_err(|error| CommandError::file(doing, &error))?,
+            given => given,
+        };
+        let missing = || {
+            refused(format!("the question `{name}` has no answer"))
+                .next(format!("add --set {name}=ANSWER"))
+        };
+        let answer = typed.or(default).ok_or_else(missing)?;
+        answers.insert(name, answer);
+    }
+    Ok(answers)
+}
+
+fn ask(prompt: &str, default: Option<&str>) -> io::Result<Option<String>> {
+    let default = default.map(|text| format!(" [{text}]")).unwrap_or_default();
+    write!(
+        io::stderr(),
+        "{}: ",
+        host::printable(&format!("{prompt}{default}"))
+    )?;
+    let mut line = String::new();
+    io::stdin().read_line(&mut line)?;
+    Ok(Some(line.trim().to_owned()).filter(|answer| !answer.is_empty()))
+}
+
+/// Copies a directory without its history, and fills in the placeholders. Links stay links.
+fn copy(from: &Path, to: &Path, answers: &BTreeMap<String, String>) -> io::Result<()> {
+    let entries = fs::read_dir(from)?.collect::<io::Result<Vec<_>>>()?;
+    fs::create_dir(to)?;
+    for entry in entries {
+        let (name, metadata) = (
+            entry.file_name().to_string_lossy().into_owned(),
+            entry.metadata()?,
+        );
+        let target = to.join(entry.file_name());
+        if [".git", ".hg"].contains(&name.as_str())
+            || name.starts_with('.') && name.ends_with(&format!(".{}.partial", std::process::id()))
+        {
+            continue;
+        } else if metadata.is_dir() {
+            copy(&entry.path(), &target, answers)?;
+        } else if metadata.is_symlink() {
+            std::os::unix::fs::symlink(fs::read_link(entry.path())?, target)?;
+        } else if metadata.is_file() {
+            fs::copy(entry.path(), &target)?;
+            let bytes = if metadata.len() <= FILLED_MAX_BYTES {
+                fs::read(&target)?
+            } else {
+                Vec::new()
+            };
+            let text = String::from_utf8(bytes).unwrap_or_default();
+            let filled = fill(&text, answers, &name);
+            if filled != text {
+                fs::write(target, filled)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Removes the questions, and gives the manifest the application's name.
+fn finish(project: &Path, name: &ApplicationName) -> io::Result<()> {
+    host::remove_if_present(&project.join(QUESTIONS_FILE))?;
+    let path = project.join(MANIFEST_FILE);
+    if !path.is_file() {
+        return Ok(());
+    }
+    let text = common::text::decode(&fs::read(&path)?).ok();
+    let renamed = text.and_then(|text| common::manifest::renamed(&text, name));
+    let renamed = renamed.ok_or_else(|| {
+        io::Error::other(format!(
+            "the template's {MANIFEST_FILE} is invalid: check it with `pm app validate`"
+        ))
+    })?;
+    // It may be a link to a file that is not ours to change.
+    fs::remove_file(&path)?;
+    fs::write(path, renamed)
+}

@@ -1,0 +1,293 @@
+//! `pm node`: shows and changes the nodes of the cluster.
+
+mod drain;
+mod remove;
+
+use clap::Subcommand;
+use common::api::nodes::{LIST, UNDRAIN};
+use common::api::{NodeEntry, NodeView};
+use common::application::image::Ability;
+use common::assignment::{Files, Isolation};
+use common::fetched_language::FETCHED;
+use common::id::NodeId;
+use common::manifest::runtime::IMAGE;
+use common::node::Node;
+use common::size::ByteSize;
+
+use crate::connection::Connection;
+use crate::error::CommandError;
+use crate::terminal::output::{in_future, table, word};
+use crate::terminal::value::{self, NodeArgument};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum NodeVerb {
+    /// List the nodes.
+    List,
+    /// Show a node, its state, and what runs on it.
+    Show {
+        /// The node's number or name.
+        #[arg(value_parser = value::node)]
+        node: NodeArgument,
+    },
+    /// Move all instances away from a node, and wait until it is empty.
+    Drain {
+        /// The node's number or name.
+        #[arg(value_parser = value::node)]
+        node: NodeArgument,
+        /// Return immediately instead of waiting.
+        #[arg(long)]
+        detach: bool,
+        /// Skip the confirmation prompt before the only machine that takes instances is drained.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Let a drained node take instances again.
+    Undrain {
+        /// The node's number or name.
+        #[arg(value_parser = value::node)]
+        node: NodeArgument,
+    },
+    /// Remove a node that is drained or down, and refuse its certificate from then on.
+    Remove {
+        /// The node's number or name.
+        #[arg(value_parser = value::node)]
+        node: NodeArgument,
+        /// Skip the confirmation prompt before the only copy of some data is given up.
+        #[arg(long)]
+        lose_data: bool,
+    },
+    /// Take back a node that was removed with the only copy of some data.
+    Readmit {
+        /// The number that the node had.
+        #[arg(value_parser = value::node)]
+        node: NodeArgument,
+    },
+}
+
+pub(crate) async fn run(connection: &Connection, verb: &NodeVerb) -> Result<(), CommandError> {
+    match verb {
+        NodeVerb::List => list(connection).await,
+        NodeVerb::Show { node } => show(connection, connection.node(node).await?).await,
+        NodeVerb::Drain { node, detach, yes } => {
+            let node = connection.node(node).await?;
+            if !yes {
+                drain::confirm_if_last(connection, node).await?;
+            }
+            drain::run(connection, node, *detach).await
+        }
+        NodeVerb::Undrain { node } => undrain(connection, connection.node(node).await?).await,
+        NodeVerb::Remove { node, lose_data } => {
+            remove::run(connection, connection.node(node).await?, *lose_data).await
+        }
+        NodeVerb::Readmit { node } => remove::undo(connection, connection.node(node).await?).await,
+    }
+}
+
+async fn list(connection: &Connection) -> Result<(), CommandError> {
+    let nodes = connection.get(&LIST, (), "list the nodes").await?;
+    connection.output.result(&nodes, |nodes| {
+        table(
+            &["NODE", "NAME", "STATE", "ROLES", "ZONE", "RELEASE", "API"],
+            nodes.iter().map(row),
+        )
+    })
+}
+
+async fn show(connection: &Connection, node: NodeId) -> Result<(), CommandError> {
+    let view = view(connection, node, &format!("show node {node}")).await?;
+    connection.output.result(&view, detail)
+}
+
+/// One node. If it does not exist, the error points to the list.
+async fn view(
+    connection: &Connection,
+    node: NodeId,
+    doing: &str,
+) -> Result<NodeView, CommandError> {
+    connection
+        .client
+        .node(node)
+        .await
+        .map_err(connection.failed(doing))
+        .map_err(point_to_list)
+}
+
+fn point_to_list(error: CommandError) -> CommandError {
+    if error.code == "node_not_found" {
+        error.next("`pm node list` lists the nodes")
+    } else {
+        error
+    }
+}
+
+async fn undrain(connection: &Connection, node: NodeId) -> Result<(), CommandError> {
+    connection
+        .change(&UNDRAIN, node, &(), &format!("undrain node {node}"))
+        .await
+        .map_err(point_to_list)?;
+    connection
+        .output
+        .result(&serde_json::json!({ "node": node }), |_| {
+            format!("Node {node} can take instances again.")
+        })
+}
+
+fn roles(node: &Node) -> String {
+    let roles: Vec<String> = node.description.roles.iter().map(word).collect();
+    roles.join(" ")
+}
+
+fn row(entry: &NodeEntry) -> Vec<String> {
+    let node = &entry.node;
+    vec![
+        node.id.to_string(),
+        node.description.name.clone(),
+        word(&node.state),
+        roles(node),
+        node.description
+            .zone
+            .clone()
+            .unwrap_or_else(|| "-".to_owned()),
+        entry
+            .protocol
+            .map_or_else(|| "-".to_owned(), |release| release.to_string()),
+        node.description.api.clone(),
+    ]
+}
+
+/// How a node keeps applications apart.
+fn isolation_in_words(isolation: &Isolation) -> String {
+    let files = match isolation.files {
+        Files::Shared => return "none".to_owned(),
+        Files::Copied => "own files (a copy for each instance)",
+        Files::Layered => "own files (one copy for all instances, in layers)",
+    };
+    let users = if isolation.has_users {
+        ", own users"
+    } else {
+        ""
+    };
+    let limits = isolation
+        .control_groups
+        .map_or_else(String::new, |version| {
+            let disk = match isolation.has_quotas {
+                true => "disk space limited by quotas",
+                false => "disk space checked at intervals",
+            };
+            format!(", limits by cgroups version {version}; {disk}")
+        });
+    format!("{files}{users}{limits}")
+}
+
+/// A line for each ability that comes with images, with what the node needs if it lacks it.
+fn containers(versions: &[String]) -> [(&'static str, String); 4] {
+    [
+        ("images", Ability::Images),
+        ("own networks", Ability::Network),
+        ("Dockerfiles", Ability::Buildah),
+        ("apt", Ability::Apt),
+    ]
+    .map(|(name, ability)| {
+        let has_it = versions.iter().any(|version| version == ability.version());
+        (
+            name,
+            if has_it {
+                "yes".to_owned()
+            } else {
+                format!("no: it needs {}", ability.needs())
+            },
+        )
+    })
+}
+
+/// The node's part in builds, unless that is the usual one, and its installed runtimes.
+fn abilities(description: &common::node::NodeDescription) -> Vec<(&'static str, String)> {
+    let mut lines = Vec::new();
+    let builds = description.builds;
+    if !builds.is_default() {
+        let reserved = if builds.is_reserved {
+            ", and no instances"
+        } else {
+            ""
+        };
+        lines.push(("builds", format!("{} at once{reserved}", builds.at_once)));
+    }
+    for (plugin, versions) in &description.runtimes {
+        if plugin.as_str() == IMAGE {
+            lines.extend(containers(versions));
+            continue;
+        }
+        let installed: Vec<&str> = versions
+            .iter()
+            .map(String::as_str)
+            .filter(|version| *version != FETCHED)
+            .collect();
+        if !installed.is_empty() {
+            lines.push(("runtime", format!("{plugin} {}", installed.join(" "))));
+        }
+    }
+    lines
+}
+
+fn detail(view: &NodeView) -> String {
+    let node = &view.node;
+    let description = &node.description;
+    let mut text = format!(
+        "node         {} ({})\nstate        {}\nroles        {}\naddress      {}\napi          {}\nzone         {}\ntags         {}\ninstances    {}\n",
+        node.id,
+        description.name,
+        word(&node.state),
+        roles(node),
+        description.address,
+        description.api,
+        description.zone.as_deref().unwrap_or("-"),
+        serde_json::to_string(&description.tags).unwrap_or_default(),
+        view.instances,
+    );
+    let mut line = |name: &str, value: String| {
+        text.push_str(&format!("{name:<13}{value}\n"));
+    };
+    if let Some(release) = view.protocol {
+        line("release", release.to_string());
+    }
+    if let Some(silent_for) = view.silent_for {
+        line("last report", format!("{}ms ago", silent_for.0));
+    }
+    if let Some(expires) = view.certificate_expires {
+        line("certificate", in_future(expires));
+    }
+    if let Some(load) = &view.load {
+        line(
+            "memory",
+            format!(
+                "{} of {} free",
+                ByteSize(load.memory_available),
+                ByteSize(load.memory_total)
+            ),
+        );
+        #[expect(clippy::cast_precision_loss, reason = "for people")]
+        let load_average = load.load_milli as f64 / 1000.0;
+        line(
+            "cpu",
+            format!("load {load_average:.2} on {} cores", load.cpus),
+        );
+        line("disk", format!("{} free", ByteSize(load.disk_available)));
+    }
+    if let Some(isolation) = &view.isolation {
+        line("isolation", isolation_in_words(isolation));
+        for lack in &isolation.lacks {
+            line("", lack.clone());
+        }
+    }
+    for data in &view.data {
+        let (service, application) = (&data.service, &data.application);
+        line(
+            "only copy",
+            format!("{service} of {application} in {}", data.workspace),
+        );
+    }
+    for (name, value) in abilities(description) {
+        line(name, value);
+    }
+    text
+}

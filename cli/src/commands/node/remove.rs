@@ -1,0 +1,88 @@
+//! `pm node remove` and `readmit`: removes a node, after confirmation if it has the only copy of some data.
+
+use common::api::nodes::{READMIT, StoredData};
+use common::id::NodeId;
+use common::size::ByteSize;
+use serde_json::json;
+
+use super::{point_to_list, view};
+use crate::connection::{Connection, idempotency_key};
+use crate::error::CommandError;
+use crate::terminal::confirm;
+use crate::terminal::output::{ago, table};
+
+pub(super) async fn run(
+    connection: &Connection,
+    node: NodeId,
+    loses_data: bool,
+) -> Result<(), CommandError> {
+    let doing = format!("remove node {node}");
+    let mut has_agreed = loses_data;
+    if !has_agreed {
+        let data = view(connection, node, &doing).await?.data;
+        if !data.is_empty() {
+            let sure = format!("pm node remove {node} --lose-data");
+            confirm::ask(&only_copies(node, &data), &node.to_string(), &doing, &sure)?;
+            has_agreed = true;
+        }
+    }
+    connection
+        .client
+        .remove_node(node, has_agreed, &idempotency_key()?)
+        .await
+        .map_err(connection.failed(doing))
+        // The error says whether the node must be drained first.
+        .map_err(point_to_list)?;
+    // The cluster's status has the same advice, in case this pacemaker is the one that was removed.
+    let applications = if has_agreed {
+        connection.client.applications(None, None).await.ok()
+    } else {
+        None
+    };
+    for application in applications.iter().flatten() {
+        for service in &application.services {
+            if let Some(reason) = &service.missing {
+                connection.progress.line(&format!(
+                    "`{}` of `{}` is missing: {reason}.",
+                    service.name, application.name
+                ));
+            }
+        }
+    }
+    connection.output.result(&json!({ "removed": node }), |_| {
+        format!("Removed node {node}. Its certificate is refused from now on.")
+    })
+}
+
+/// The data that is lost with the node, and what that means for applications.
+fn only_copies(node: NodeId, data: &[StoredData]) -> String {
+    let rows = data.iter().map(|one| {
+        let backup = match (&one.fallback, &one.backup) {
+            (Some(copy), _) => {
+                format!("{} ({})", copy.at.map(ago).unwrap_or_default(), copy.name())
+            }
+            (None, Some(backup)) => format!("{} ({})", ago(backup.at), ByteSize(backup.size)),
+            (None, None) => "none".to_owned(),
+        };
+        let application = format!("{} in {}", one.application, one.workspace);
+        vec![application, one.service.to_string(), backup]
+    });
+    let table = table(&["APPLICATION", "SERVICE", "LAST BACKUP"], rows);
+    format!(
+        "Only node {node} has this data:\n{table}\nApplications that use it do not run until you restore a backup, or until the machine is back (`pm node readmit {node}`)."
+    )
+}
+
+/// Readmits a removed node, with its data.
+pub(super) async fn undo(connection: &Connection, node: NodeId) -> Result<(), CommandError> {
+    connection
+        .change(&READMIT, node, &(), &format!("readmit node {node}"))
+        .await?;
+    connection
+        .output
+        .result(&json!({ "readmitted": node }), |_| {
+            format!(
+                "Node {node} belongs to the cluster again. Its agent notices within a minute, or when it is restarted."
+            )
+        })
+}

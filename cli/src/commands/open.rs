@@ -1,0 +1,38 @@
+//! `pm open`: opens an application in the user's browser.
+
+use clap::Args;
+use common::id::ApplicationName;
+
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+use crate::terminal::browser;
+use crate::terminal::suggestion::typed_application;
+
+/// Arguments of `pm open`.
+#[derive(Debug, Args)]
+pub(crate) struct OpenArguments {
+    /// The application.
+    application: ApplicationName,
+}
+
+/// Prints the application's first URL, and opens it if there is a browser.
+pub(crate) async fn run(
+    connection: &Connection,
+    arguments: &OpenArguments,
+) -> Result<(), CommandError> {
+    let view = connection.application(&arguments.application).await?;
+    let Some(url) = view
+        .urls
+        .iter()
+        .find(|url| url.starts_with("http") && !url.contains('*'))
+    else {
+        let doing = format!("open `{}`", view.name);
+        let next = format!("`pm status {}` shows what runs", typed_application(&view));
+        return Err(CommandError::new(code::FAILED, doing, "it has no web address").next(next));
+    };
+    if browser::is_here() && !connection.output.is_json() {
+        browser::open(url);
+    }
+    let result = serde_json::json!({ "url": url });
+    connection.output.result(&result, |_| url.clone())
+}

@@ -1,0 +1,76 @@
+//! `pm app publish --code-only`: deploys what runs in one workspace to another one.
+
+use clap::Args;
+use common::api::applications::COPY;
+use common::api::{CopyRequest, JobStarted};
+use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
+
+use super::job::finish;
+use crate::connection::Connection;
+use crate::connection::access::GlobalArguments;
+use crate::connection::queue::in_turn;
+use crate::error::CommandError;
+
+/// Arguments of `pm app publish --code-only`.
+#[derive(Debug, Args)]
+pub(crate) struct PromoteArguments {
+    /// The application.
+    pub(crate) application: ApplicationName,
+    /// The workspace to deploy to.
+    #[arg(long, value_name = "WORKSPACE")]
+    pub(crate) to: WorkspaceStub,
+    /// Return immediately instead of waiting.
+    #[arg(long)]
+    pub(crate) detach: bool,
+}
+
+/// Deploys the same package, with the settings and services of the other workspace.
+pub(crate) async fn run(
+    arguments: &PromoteArguments,
+    global: &GlobalArguments,
+) -> Result<(), CommandError> {
+    let connection = &Connection::to_workspace(global).await?;
+    // If a job is in progress in the other workspace, this waits for it.
+    let target = Connection::open(&GlobalArguments {
+        workspace: arguments.to.clone(),
+        ..global.clone()
+    })?;
+    let application = connection.application(&arguments.application).await?;
+    let doing = format!(
+        "deploy `{}` of workspace `{}` to workspace `{}`",
+        application.name, connection.workspace, arguments.to
+    );
+    let request = CopyRequest {
+        workspace: arguments.to.clone(),
+        with_settings: false,
+    };
+    let started = start(
+        &target,
+        ApplicationRef {
+            id: application.id,
+            name: &arguments.application,
+        },
+        &request,
+        &doing,
+    )
+    .await?;
+    finish(connection, &started, &doing, arguments.detach).await
+}
+
+/// An application's ID for requests, and its name for messages.
+#[derive(Clone, Copy)]
+pub(crate) struct ApplicationRef<'a> {
+    pub(crate) id: ApplicationId,
+    pub(crate) name: &'a ApplicationName,
+}
+
+/// Starts the deployment in the `target` workspace when it is its turn.
+pub(crate) async fn start(
+    target: &Connection,
+    ApplicationRef { id, name }: ApplicationRef<'_>,
+    request: &CopyRequest,
+    doing: &str,
+) -> Result<JobStarted, CommandError> {
+    let send = async || target.change(&COPY, id, request, doing).await;
+    in_turn(target, name, send).await
+}

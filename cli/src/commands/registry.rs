@@ -1,0 +1,107 @@
+//! `pm workspace registry`: logins and mirrors for the images of a workspace.
+
+use clap::Subcommand;
+use common::api::NoQuery;
+use common::api::registries::{ADD, LIST, NewRegistry, REMOVE, RegistryView};
+use common::application::image::registry_name;
+use common::secret::Secret;
+use serde_json::json;
+
+use super::login::Secrets;
+use crate::connection::{Connection, idempotency_key};
+use crate::error::CommandError;
+use crate::terminal::output::table;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RegistryVerb {
+    /// Add a registry to the workspace, or replace its login.
+    #[command(after_long_help = "\
+  pm workspace registry add ghcr.io --username deploy-bot          asks for the password or token
+  pm workspace registry add docker.io --mirror mirror.example.com
+Every developer of the workspace can use the login, and a Dockerfile can read it: use a token that may only pull.")]
+    Add {
+        /// The host in the names of images.
+        #[arg(value_parser = host)]
+        registry: String,
+        /// The user name. The password is asked for, or read from standard input.
+        #[arg(long)]
+        username: Option<String>,
+        /// The host to ask instead.
+        #[arg(long, value_name = "HOST", value_parser = host)]
+        mirror: Option<String>,
+    },
+    /// List the registries of the workspace.
+    List,
+    /// Remove a registry. Releases that were pulled from it keep working.
+    Remove {
+        /// The host in the names of images.
+        #[arg(value_parser = host)]
+        registry: String,
+    },
+}
+
+fn host(text: &str) -> Result<String, &'static str> {
+    registry_name(text).ok_or("expected a hostname with an optional port, such as ghcr.io")
+}
+
+pub(crate) async fn run(connection: &Connection, verb: &RegistryVerb) -> Result<(), CommandError> {
+    let (client, output, workspace) = (
+        &connection.client,
+        connection.output,
+        connection.workspace.clone(),
+    );
+    match verb {
+        RegistryVerb::Add {
+            registry,
+            username,
+            mirror,
+        } => {
+            let password = username
+                .as_ref()
+                .map(|_| Secrets::new(ADD.action).whole("Password or token"))
+                .transpose()?;
+            let request = NewRegistry {
+                registry: registry.clone(),
+                mirror: mirror.clone(),
+                username: username.clone(),
+                password: password.map(|password| {
+                    Secret::new(password.reveal().trim_end_matches(['\r', '\n']).to_owned())
+                }),
+            };
+            let added = client
+                .change(&ADD, workspace, &request, Some(&idempotency_key()?))
+                .await;
+            output.result(&added.map_err(connection.failed(ADD.action))?, |_| {
+                format!("Added {registry} to workspace `{}`.", connection.workspace)
+            })
+        }
+        RegistryVerb::List => {
+            let listed = client.get(&LIST, workspace, &NoQuery {}).await;
+            output.result(&listed.map_err(connection.failed(LIST.action))?, |all| {
+                human(all)
+            })
+        }
+        RegistryVerb::Remove { registry } => {
+            connection
+                .change(&REMOVE, (workspace, registry.clone()), &(), REMOVE.action)
+                .await?;
+            output.result(&json!({ "removed": registry }), |_| {
+                format!("Removed {registry}.")
+            })
+        }
+    }
+}
+
+fn human(all: &[RegistryView]) -> String {
+    if all.is_empty() {
+        return "There are no registries: public images need none, and `pm workspace registry add` adds a private one.".to_owned();
+    }
+    let rows = all.iter().cloned().map(|one| {
+        vec![
+            one.registry,
+            one.username.unwrap_or_default(),
+            one.mirror.unwrap_or_default(),
+        ]
+    });
+    table(&["REGISTRY", "USER", "MIRROR"], rows)
+}

@@ -1,0 +1,180 @@
+//! `pm release`: shows which code ran with which settings, and starts, stops and promotes releases.
+
+mod promote;
+
+use clap::{Args, Subcommand};
+use common::api::applications::ACT_ON_VERSION;
+use common::api::settings::{SettingFilter, SettingView};
+use common::api::{VersionAction, VersionView};
+use common::id::{ApplicationName, VersionNumber};
+use serde::Serialize;
+
+use super::env;
+use super::job::finish;
+use super::rollback::{self, RollbackArguments};
+use super::status::count_running;
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+use crate::terminal::output::{ago, table, word};
+use crate::terminal::value;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ReleaseVerb {
+    /// List an application's releases: their code and settings, since when, and who made them.
+    List {
+        /// The application.
+        application: ApplicationName,
+    },
+    /// Show a release: its settings, and who changed what.
+    Show {
+        /// The application.
+        application: ApplicationName,
+        /// The release, as in `pm release list` [default: the current one].
+        #[arg(value_parser = value::release)]
+        release: Option<VersionNumber>,
+    },
+    /// Make a release current, or send a share of the visitors to it.
+    Promote(promote::PromoteArguments),
+    /// Start a release's instances next to those of the current one.
+    Start(ReleaseTarget),
+    /// Stop a release's instances; their files stay on the nodes.
+    Stop(ReleaseTarget),
+    /// Remove a release's instances from their nodes.
+    Deregister(ReleaseTarget),
+    /// The same as `pm rollback`.
+    #[command(hide = true)]
+    Rollback(RollbackArguments),
+}
+
+/// One release of an application.
+#[derive(Debug, Args)]
+pub(crate) struct ReleaseTarget {
+    /// The application.
+    application: ApplicationName,
+    /// The release, as in `pm release list`.
+    #[arg(value_parser = value::release)]
+    release: VersionNumber,
+    /// Return immediately instead of waiting.
+    #[arg(long)]
+    detach: bool,
+}
+
+pub(crate) async fn run(connection: &Connection, verb: &ReleaseVerb) -> Result<(), CommandError> {
+    match verb {
+        ReleaseVerb::List { application } => {
+            let view = connection.application(application).await?;
+            connection.output.result(&view.versions, |versions| {
+                let head = [
+                    "RELEASE", "CURRENT", "CODE", "CHANGE", "CREATED", "BY", "STATE", "RUNNING",
+                ];
+                table(&head, versions.iter().map(row))
+            })
+        }
+        ReleaseVerb::Show {
+            application,
+            release,
+        } => show(connection, application, *release).await,
+        ReleaseVerb::Promote(arguments) => promote::run(connection, arguments).await,
+        ReleaseVerb::Start(target) => act(connection, target, VersionAction::Start).await,
+        ReleaseVerb::Stop(target) => act(connection, target, VersionAction::Stop).await,
+        ReleaseVerb::Deregister(target) => act(connection, target, VersionAction::Deregister).await,
+        ReleaseVerb::Rollback(arguments) => rollback::run(connection, arguments).await,
+    }
+}
+
+async fn act(
+    connection: &Connection,
+    target: &ReleaseTarget,
+    step: VersionAction,
+) -> Result<(), CommandError> {
+    let (name, release) = (&target.application, target.release);
+    let path = (connection.application(name).await?.id, release, step);
+    let doing = format!("{} release {release} of `{name}`", word(&step));
+    let started = connection
+        .change(&ACT_ON_VERSION, path, &(), &doing)
+        .await?;
+    finish(connection, &started, &doing, target.detach).await
+}
+
+/// A release with its settings.
+#[derive(Serialize)]
+struct Release<'a> {
+    #[serde(flatten)]
+    version: &'a VersionView,
+    settings: Vec<SettingView>,
+}
+
+async fn show(
+    connection: &Connection,
+    name: &ApplicationName,
+    release: Option<VersionNumber>,
+) -> Result<(), CommandError> {
+    let view = connection.application(name).await?;
+    let wanted = release.or(view.current);
+    let mut versions = view.versions.iter();
+    let Some(version) = versions.find(|version| Some(version.number) == wanted) else {
+        let doing = format!("show a release of `{name}`");
+        let why = "there is no such release; `pm release list` lists the ones that are kept";
+        return Err(CommandError::new(code::FAILED, doing, why));
+    };
+    let filter = SettingFilter {
+        release: wanted,
+        inherited: None,
+    };
+    let settings = env::list(connection, name, &filter).await?;
+    let release = Release { version, settings };
+    connection.output.result(&release, |release| {
+        let version = release.version;
+        let current = if version.is_current { " (current)" } else { "" };
+        format!(
+            "release  r{}{current}\ncode     {}\nchange   {}\ncreated  {}\nby       {}\n\n{}",
+            version.number,
+            describe_code(version),
+            change_in_words(version),
+            version.created,
+            version.by.as_deref().unwrap_or("-"),
+            match release.settings.is_empty() {
+                true => "No settings.\n".to_owned(),
+                false => env::in_words(&release.settings),
+            }
+        )
+    })
+}
+
+fn change_in_words(version: &VersionView) -> String {
+    let change = match (&version.change, version.repeats) {
+        (Some(change), _) => change,
+        (None, Some(_)) => "restarted",
+        (None, None) => "deployed",
+    };
+    let outcome = match (version.is_untried, &version.retreat) {
+        (true, _) => " (never current)",
+        (false, Some(_)) => " (kept crashing)",
+        (false, None) => "",
+    };
+    format!("{change}{outcome}")
+}
+
+/// The commit, or the release that deployed the code if this one only reuses it.
+fn describe_code(version: &VersionView) -> String {
+    match (&version.revision, version.repeats) {
+        (Some(revision), _) => revision.to_string(),
+        (None, Some(original)) => format!("of r{original}"),
+        (None, None) => "new".to_owned(),
+    }
+}
+
+fn row(version: &VersionView) -> Vec<String> {
+    let types = version.instance_types.iter();
+    let running = types.map(|one| format!("{}={}/{}", one.name, count_running(one), one.quantity));
+    vec![
+        format!("r{}", version.number),
+        if version.is_current { "yes" } else { "" }.to_owned(),
+        describe_code(version),
+        change_in_words(version),
+        ago(version.created),
+        version.by.clone().unwrap_or_else(|| "-".to_owned()),
+        word(&version.state),
+        running.collect::<Vec<_>>().join(" "),
+    ]
+}

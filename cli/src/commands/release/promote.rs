@@ -1,0 +1,57 @@
+//! `pm release promote`: makes a release current, or gives it a share of the visitors.
+
+use clap::Args;
+use common::api::VersionAction;
+use common::api::applications::ACT_ON_VERSION;
+use common::api::rules::{WEIGH, Weight};
+use common::id::{ApplicationName, VersionNumber};
+
+use crate::commands::job::finish;
+use crate::connection::Connection;
+use crate::error::CommandError;
+
+/// Arguments of `pm release promote`.
+#[derive(Debug, Args)]
+pub(crate) struct PromoteArguments {
+    /// The application.
+    application: ApplicationName,
+    /// The release, as in `pm release list`. `pm deploy --no-promote` makes one that is not current.
+    #[arg(value_parser = crate::terminal::value::release)]
+    release: VersionNumber,
+    /// Its share of the visitors. Below 100%, it is rolled back if it has more errors or is slower. 0% stops it.
+    #[arg(long, value_name = "PERCENT", default_value = "100%", value_parser = percent)]
+    weight: u32,
+    /// Return immediately instead of waiting.
+    #[arg(long)]
+    detach: bool,
+}
+
+fn percent(text: &str) -> Result<u32, String> {
+    let number = text.trim().trim_end_matches(['%', ' ']).parse().ok();
+    number
+        .filter(|number| *number <= 100)
+        .ok_or_else(|| format!("`{text}` is not a whole percentage (0% to 100%)"))
+}
+
+pub(super) async fn run(
+    connection: &Connection,
+    arguments: &PromoteArguments,
+) -> Result<(), CommandError> {
+    let (name, version) = (&arguments.application, arguments.release);
+    let id = connection.application(name).await?.id;
+    let doing = format!("promote release {version} of `{name}`");
+    let act = |step| connection.change(&ACT_ON_VERSION, (id, version, step), &(), &doing);
+    let started = match arguments.weight {
+        0 => act(VersionAction::Stop).await?,
+        100 => act(VersionAction::Promote).await?,
+        percent => {
+            let weight = Weight { version, percent };
+            connection.change(&WEIGH, id, &weight, &doing).await?
+        }
+    };
+    finish(connection, &started, &doing, arguments.detach).await?;
+    for line in connection.application(name).await?.routing {
+        connection.progress.line(&line);
+    }
+    Ok(())
+}

@@ -1,0 +1,233 @@
+//! `pm repository`: connects an application to a repository, from which every push is deployed.
+
+mod connect;
+mod keys;
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use common::api::repositories::{DISCONNECT, FETCH, FetchView, MAIN_BRANCH, RepositoryView, VIEW};
+use common::id::{ApplicationId, ApplicationName, JobId};
+use common::time::Timestamp;
+use tokio::time::MissedTickBehavior;
+
+use super::promote::ApplicationRef;
+use crate::connection::Connection;
+use crate::connection::follow::follow;
+use crate::error::{CommandError, code};
+use crate::terminal::output::{ago, table};
+use crate::terminal::suggestion::typed_in;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RepositoryVerb {
+    /// Add a git remote to this repository; pushing to it deploys.
+    Remote(super::git::remote::RemoteArguments),
+    /// Deploy an application from a repository whenever something is pushed there.
+    Connect(connect::ConnectArguments),
+    /// Show an application's repository, and the outcome of its latest commits.
+    Show {
+        /// The application.
+        application: ApplicationName,
+    },
+    /// Fetch the newest commit and deploy it, as after a push.
+    Fetch {
+        /// The application.
+        application: ApplicationName,
+        /// Return immediately instead of waiting.
+        #[arg(long)]
+        detach: bool,
+    },
+    /// Stop deploying from the repository; the application keeps running.
+    Disconnect {
+        /// The application.
+        application: ApplicationName,
+    },
+}
+
+/// The time between two requests for the result of a fetch.
+const LOOK_INTERVAL: Duration = Duration::from_millis(300);
+
+pub(crate) async fn run(
+    connection: &Connection,
+    verb: &RepositoryVerb,
+) -> Result<(), CommandError> {
+    match verb {
+        RepositoryVerb::Remote(_) => unreachable!("it is dispatched without a connection"),
+        RepositoryVerb::Connect(arguments) => connect::run(connection, arguments).await,
+        RepositoryVerb::Show { application } => {
+            let id = connection.application(application).await?.id;
+            let view = view(connection, id, application).await?;
+            connection.output.result(&view, in_words)
+        }
+        RepositoryVerb::Fetch {
+            application,
+            detach,
+        } => {
+            let id = connection.application(application).await?.id;
+            fetch(connection, id, application, *detach).await
+        }
+        RepositoryVerb::Disconnect { application } => {
+            let id = connection.application(application).await?.id;
+            // Fails if there is no repository.
+            view(connection, id, application).await?;
+            let doing = format!("disconnect the repository of `{application}`");
+            connection.change(&DISCONNECT, id, &(), &doing).await?;
+            connection.output.result(&serde_json::json!({}), |_| {
+                format!("Disconnected the repository of `{application}`, which keeps running.")
+            })
+        }
+    }
+}
+
+async fn view(
+    connection: &Connection,
+    id: ApplicationId,
+    name: &ApplicationName,
+) -> Result<RepositoryView, CommandError> {
+    connection
+        .get(&VIEW, id, &format!("show the repository of `{name}`"))
+        .await
+}
+
+fn in_words(view: &RepositoryView) -> String {
+    let branch = view.branch.as_deref().unwrap_or("the main branch");
+    let mut text = format!(
+        "repository     {}\nbranch         {branch}\npull requests  {}\nwebhook        {}\n",
+        view.url,
+        if view.has_previews { "yes" } else { "no" },
+        view.hook
+    );
+    for (name, path) in [
+        ("directory", &view.folder.directory),
+        ("manifest", &view.folder.manifest),
+    ] {
+        text.extend(path.iter().map(|path| format!("{name:<15}{path}\n")));
+    }
+    for waiting in &view.waiting {
+        text += &format!("under way      {waiting}\n");
+    }
+    if view.fetches.is_empty() {
+        return text;
+    }
+    let rows = view.fetches.iter().rev().map(|one| {
+        let FetchView {
+            source,
+            ended,
+            fetched,
+            failure,
+        } = one;
+        let version = fetched.version.map(|version| format!("release {version}"));
+        let failure = failure.as_deref().map(first_reason);
+        vec![
+            source.clone(),
+            ago(*ended),
+            fetched
+                .revision
+                .as_ref()
+                .map(ToString::to_string)
+                .unwrap_or_default(),
+            failure.or(version).unwrap_or_default(),
+            fetched.url.clone().unwrap_or_default(),
+        ]
+    });
+    text = text + "\n" + &table(&["SOURCE", "WHEN", "COMMIT", "RESULT", "URL"], rows);
+    let newest = view.fetches.last();
+    if let Some((newest, failure)) = newest.and_then(|one| Some((one, one.failure.as_ref()?))) {
+        text += &format!("\nThe output for {}:\n{failure}\n", newest.source);
+    }
+    text
+}
+
+/// The line of a failure that has the reason.
+fn first_reason(failure: &str) -> String {
+    let mut lines = failure.lines().map(str::trim);
+    let reason = lines.find_map(|line| line.strip_prefix("why: "));
+    let reason = reason.or_else(|| failure.lines().last());
+    reason.unwrap_or_default().to_owned()
+}
+
+/// Deploys the newest commit, and shows the progress.
+async fn fetch(
+    connection: &Connection,
+    id: ApplicationId,
+    name: &ApplicationName,
+    is_detached: bool,
+) -> Result<(), CommandError> {
+    let doing = format!("deploy `{name}` from its repository");
+    let before = last(&view(connection, id, name).await?).map(|one| one.ended);
+    connection.change(&FETCH, id, &(), &doing).await?;
+    if is_detached {
+        let line = format!(
+            "`pm repository show {}` shows the result.",
+            typed_in(name.as_str(), &connection.workspace)
+        );
+        connection.progress.line(&line);
+        return Ok(());
+    }
+    connection.progress.spin("fetching");
+    let outcome = outcome(connection, ApplicationRef { id, name }, before, &doing).await;
+    connection.progress.clear();
+    let outcome = outcome?;
+    if let Some(failure) = &outcome.failure {
+        return Err(CommandError::new(code::JOB_FAILED, doing, failure.clone()));
+    }
+    connection.output.result(&outcome, |outcome| {
+        let fetched = &outcome.fetched;
+        let version = fetched.version.map(|version| version.to_string());
+        let commit = fetched.revision.as_ref().map(ToString::to_string);
+        let url = fetched.url.as_ref().map(|url| format!("{url}\n"));
+        format!(
+            "Deployed release {} of `{name}`: commit {}.\n{}",
+            version.unwrap_or_default(),
+            commit.unwrap_or_default(),
+            url.unwrap_or_default()
+        )
+    })
+}
+
+/// The source in the list of fetches that means the deployed branch, as opposed to a pull request.
+fn branch_of(view: &RepositoryView) -> String {
+    let branch = view.branch.clone();
+    branch.unwrap_or_else(|| MAIN_BRANCH.to_owned())
+}
+
+/// The latest result of that branch.
+fn last(view: &RepositoryView) -> Option<&FetchView> {
+    let branch = branch_of(view);
+    view.fetches.iter().rev().find(|one| one.source == branch)
+}
+
+/// Waits for a result that is newer than `before`, and follows the jobs until then.
+async fn outcome(
+    connection: &Connection,
+    ApplicationRef { id, name }: ApplicationRef<'_>,
+    before: Option<Timestamp>,
+    doing: &str,
+) -> Result<FetchView, CommandError> {
+    let mut looks = tokio::time::interval(LOOK_INTERVAL);
+    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut shown: Option<JobId> = None;
+    loop {
+        looks.tick().await;
+        let view = view(connection, id, name).await?;
+        let is_over = !view.waiting.contains(&branch_of(&view));
+        if let Some(outcome) = last(&view).filter(|one| is_over && Some(one.ended) > before) {
+            return Ok(outcome.clone());
+        }
+        let job = connection
+            .client
+            .application(id)
+            .await
+            .ok()
+            .and_then(|one| one.job);
+        if let Some(job) = job.filter(|job| Some(*job) != shown) {
+            shown = Some(job);
+            // The outcome has the reason for a failure.
+            if let Err(error) = follow(connection, job, doing).await
+                && error.exit_code == crate::connection::follow::INTERRUPTED
+            {
+                return Err(error);
+            }
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! `pm repository connect`: connects an application to a repository, and says what is left to do there.
+
+use std::path::PathBuf;
+
+use agent::random_text;
+use clap::{Args, ValueHint};
+use common::api::NoQuery;
+use common::api::repositories::{CONNECT, ConnectRepository, RepositoryView, VIEW};
+use common::id::ApplicationName;
+use common::secret::Secret;
+use serde::Serialize;
+
+use super::fetch;
+use super::keys::{self, GeneratedKeys};
+use crate::connection::Connection;
+use crate::error::CommandError;
+use crate::projects::source::FolderArguments;
+use crate::terminal::suggestion::typed_in;
+use crate::terminal::value;
+
+/// Arguments of `pm repository connect`.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+  pm repository connect shop https://github.com/acme/shop.git                 # a public repository
+  pm repository connect shop https://github.com/acme/shop.git --user acme     # asks for a token
+  pm repository connect shop git@github.com:acme/shop.git                     # creates a deploy key
+The cluster keeps the credentials, and never shows them. With a user and a token, it also reports the status of each
+commit to the forge.")]
+pub(crate) struct ConnectArguments {
+    /// The application; it need not be deployed yet.
+    pub(super) application: ApplicationName,
+    /// The repository's address.
+    #[arg(value_hint = ValueHint::Url)]
+    pub(super) address: String,
+    /// The branch to deploy [default: the repository's main branch].
+    #[arg(long)]
+    branch: Option<String>,
+    #[command(flatten)]
+    folder: FolderArguments,
+    /// The user whose token or password is asked for, for an https address.
+    #[arg(long, value_name = "NAME")]
+    pub(super) user: Option<String>,
+    /// A file with a private key without a passphrase, for ssh [default: a new key].
+    #[arg(long, value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    pub(super) key: Option<PathBuf>,
+    /// Deploy each open pull request to a workspace of its own.
+    #[arg(long)]
+    pull_requests: bool,
+    /// Let anyone open new previews, without signing in [default: as before, or false].
+    #[arg(long, requires = "pull_requests", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = value::boolean)]
+    public_previews: Option<bool>,
+    /// Return immediately instead of waiting for the first deployment.
+    #[arg(long)]
+    detach: bool,
+}
+
+/// The result of `pm repository connect`.
+#[derive(Debug, Serialize)]
+struct ConnectOutput {
+    #[serde(flatten)]
+    view: RepositoryView,
+    /// The secret that signs its webhooks. It is shown only once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hook_secret: Option<String>,
+    /// The public part of the key with which the cluster reads the repository.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    public_key: Option<String>,
+}
+
+pub(super) async fn run(
+    connection: &Connection,
+    arguments: &ConnectArguments,
+) -> Result<(), CommandError> {
+    let name = &arguments.application;
+    let doing = format!("connect `{name}` to {}", arguments.address);
+    let is_known = is_connected(connection, arguments).await?;
+    let keeps = is_known && arguments.user.is_none() && arguments.key.is_none();
+    let made = match keeps {
+        true => None,
+        false => Some(keys::make(arguments, &doing)?),
+    };
+    let (keys, public_key, is_new) = match made {
+        Some(GeneratedKeys {
+            keys,
+            public_key,
+            is_new,
+        }) => (Some(keys), public_key, is_new),
+        None => (None, None, false),
+    };
+    let hook_secret = match is_known {
+        true => None,
+        false => Some(random_text()?),
+    };
+    let request = ConnectRepository {
+        workspace: connection.workspace.clone(),
+        application: name.clone(),
+        url: arguments.address.clone(),
+        branch: arguments.branch.clone(),
+        has_previews: arguments.pull_requests,
+        has_public_previews: arguments.public_previews,
+        folder: arguments.folder.clone().into(),
+        keys,
+        hook_secret: hook_secret.clone().map(Secret::new),
+    };
+    let view = connection.change(&CONNECT, (), &request, &doing).await?;
+    let id = view.application;
+    let connected = ConnectOutput {
+        view,
+        hook_secret,
+        public_key,
+    };
+    connection.output.result(&connected, |connected| {
+        what_is_left_to_do(&request, connected, is_new)
+    })?;
+    if is_new {
+        return Ok(());
+    }
+    fetch(connection, id, name, arguments.detach).await
+}
+
+/// True if the application is already connected to this address. Then its webhook and keys are kept.
+async fn is_connected(
+    connection: &Connection,
+    arguments: &ConnectArguments,
+) -> Result<bool, CommandError> {
+    let (client, name) = (&connection.client, &arguments.application);
+    let failed = || connection.failed(format!("find `{name}`"));
+    let known = client.applications(Some(&connection.workspace), Some(name.as_str()));
+    let Some(application) = known.await.map_err(failed())?.into_iter().next() else {
+        return Ok(false);
+    };
+    match client.get(&VIEW, application.id, &NoQuery {}).await {
+        Ok(view) => Ok(view.url == arguments.address),
+        // It has no repository.
+        Err(error) if error.problem().is_some() => Ok(false),
+        Err(error) => Err(failed()(error)),
+    }
+}
+
+fn what_is_left_to_do(
+    request: &ConnectRepository,
+    connected: &ConnectOutput,
+    is_new: bool,
+) -> String {
+    let name = &request.application;
+    let ConnectOutput {
+        view,
+        hook_secret,
+        public_key,
+    } = connected;
+    let events = if view.has_previews {
+        "pushes and pull requests"
+    } else {
+        "pushes"
+    };
+    let branch = view.branch.as_ref();
+    let branch = branch.map_or_else(|| "its main branch".to_owned(), |name| format!("`{name}`"));
+    let mut text = match hook_secret {
+        Some(secret) => format!(
+            "Add this webhook to the repository. Then every push to {branch} deploys `{name}`:\n  \
+             address  {}\n  secret   {secret}\n  events   {events}\n",
+            view.hook
+        ),
+        None => format!(
+            "Every push to {branch} deploys `{name}`. The webhook stays the same, for {events}.\n"
+        ),
+    };
+    if let Some(key) = public_key.as_ref().filter(|_| is_new) {
+        let typed = typed_in(name.as_str(), &request.workspace);
+        text += &format!(
+            "\nAdd this deploy key to the repository, so that the cluster can read it. Then run `pm repository fetch {typed}`:\n  {key}\n"
+        );
+    }
+    text
+}

@@ -1,0 +1,152 @@
+//! The credentials with which the cluster reads a repository: asked for, read from a file, or created.
+
+use std::fs;
+use std::process::Command;
+
+use common::repository::Keys;
+use common::secret::Secret;
+
+use super::connect::ConnectArguments;
+use crate::commands::login::Secrets;
+use crate::error::{CommandError, code};
+use crate::projects::source::public_part;
+use crate::projects::temporary::TemporaryDirectory;
+
+/// The largest file that is accepted as a key.
+const KEY_MAX_BYTES: u64 = 64 * 1024;
+
+/// The credentials, and what the user has to know about them.
+#[derive(Debug, Default)]
+pub(super) struct GeneratedKeys {
+    pub(super) keys: Keys,
+    /// The public part of a private key.
+    pub(super) public_key: Option<String>,
+    /// True if the key was just created, so the forge does not know it yet.
+    pub(super) is_new: bool,
+}
+
+/// Gets the credentials that an address needs.
+pub(super) fn make(
+    arguments: &ConnectArguments,
+    doing: &str,
+) -> Result<GeneratedKeys, CommandError> {
+    let url = &arguments.address;
+    let misused = |why: &str| Err(CommandError::new(code::USAGE, doing, why));
+    let Some((host, port)) = ssh_host(url) else {
+        if arguments.key.is_some() {
+            return misused(
+                "a key only works with ssh: use the address that begins with git@ or ssh://",
+            );
+        }
+        if url
+            .split_once("://")
+            .is_some_and(|(_, rest)| rest.split('/').next().unwrap_or_default().contains('@'))
+        {
+            return misused(
+                "the address contains credentials, which others could read: give the name with --user, and type the password when asked",
+            );
+        }
+        let Some(user) = &arguments.user else {
+            return Ok(GeneratedKeys::default());
+        };
+        let password = Secrets::new(doing).ask(&format!("Token or password of {user}"))?;
+        let keys = Keys {
+            user: Some(user.clone()),
+            password: Some(password),
+            ..Keys::default()
+        };
+        return Ok(GeneratedKeys {
+            keys,
+            ..GeneratedKeys::default()
+        });
+    };
+    if arguments.user.is_some() {
+        return misused("a user and a password only work with https; ssh uses a key");
+    }
+    let failed = |error: &std::io::Error| CommandError::file(doing, error);
+    let place = TemporaryDirectory::new().map_err(|error| failed(&error))?;
+    let new = place.path().join("key");
+    let path = arguments.key.as_ref().unwrap_or(&new);
+    if arguments.key.is_none() {
+        let comment = format!("paasmaker {}", arguments.application);
+        let mut command = Command::new("ssh-keygen");
+        command.args(["-q", "-t", "ed25519", "-N", "", "-C", &comment, "-f"]);
+        told(command.arg(&new), doing)?;
+    } else if fs::metadata(path).is_ok_and(|file| file.len() > KEY_MAX_BYTES) {
+        return misused("the file is too large for a private key");
+    }
+    let private = fs::read_to_string(path).map_err(|error| failed(&error))?;
+    let public_key = public_part(path).map_err(|error| {
+        CommandError::new(code::FILE, doing, format!("{}: {error}", path.display()))
+            .next("a deploy key must be a private key without a passphrase; without --key, a new one is created")
+    })?;
+    let mut command = Command::new("ssh-keyscan");
+    command
+        .args(port.iter().flat_map(|port| ["-p", port]))
+        .arg(host);
+    let known_hosts = told(&mut command, doing)?;
+    if known_hosts.is_empty() {
+        let why = format!("{host} has no host key, so the cluster could not verify it later");
+        return Err(CommandError::new(code::FAILED, doing, why));
+    }
+    Ok(GeneratedKeys {
+        keys: Keys {
+            private_key: Some(Secret::new(private)),
+            known_hosts: Some(known_hosts),
+            ..Keys::default()
+        },
+        public_key: Some(public_key),
+        is_new: arguments.key.is_none(),
+    })
+}
+
+/// The host and optional port of an ssh address; `None` for other addresses.
+fn ssh_host(url: &str) -> Option<(&str, Option<&str>)> {
+    let after_login = |text: &'_ str| text.rfind('@').map_or(0, |at| at + 1);
+    if let Some(rest) = url.strip_prefix("ssh://") {
+        let place = rest.split('/').next()?;
+        let place = place.get(after_login(place)..)?;
+        return Some(match place.rsplit_once(':') {
+            Some((host, port)) if !port.ends_with(']') => (host, Some(port)),
+            _ => (place, None),
+        });
+    }
+    if url.contains("://") {
+        return None;
+    }
+    let (place, _) = url.split_once(':')?;
+    Some((place.get(after_login(place)..)?, None))
+}
+
+/// Runs a program of OpenSSH and returns its output.
+fn told(command: &mut Command, doing: &str) -> Result<String, CommandError> {
+    let output = command.output().map_err(|error| {
+        let why = format!("could not start a program of OpenSSH: {error}");
+        CommandError::new(code::FILE, doing, why).next("install it: apt-get install openssh-client")
+    })?;
+    if !output.status.success() {
+        let said = String::from_utf8_lossy(&output.stderr);
+        return Err(CommandError::new(code::FAILED, doing, said.trim()));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_is_found_in_every_kind_of_address() {
+        for (address, host) in [
+            ("git@github.com:acme/shop.git", Some(("github.com", None))),
+            (
+                "ssh://git@example.com:2222/acme/shop",
+                Some(("example.com", Some("2222"))),
+            ),
+            ("ssh://example.com/acme/shop", Some(("example.com", None))),
+            ("https://example.com/acme/shop", None),
+        ] {
+            assert_eq!(ssh_host(address), host, "{address}");
+        }
+    }
+}

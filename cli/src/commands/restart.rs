@@ -1,0 +1,42 @@
+//! `pm restart`: replaces the processes of the current version.
+
+use clap::Args;
+use common::api::applications::RESTART;
+use common::id::ApplicationName;
+
+use super::job::finish;
+use super::keep::tell_unkept;
+use crate::connection::Connection;
+use crate::connection::queue::in_turn;
+use crate::error::CommandError;
+
+/// Arguments of `pm restart`.
+#[derive(Debug, Args)]
+pub(crate) struct RestartArguments {
+    /// The application.
+    application: ApplicationName,
+    /// Return immediately instead of waiting.
+    #[arg(long)]
+    detach: bool,
+}
+
+/// Restarts an application, and waits for it unless `--detach` is given.
+pub(crate) async fn run(
+    connection: &Connection,
+    arguments: &RestartArguments,
+) -> Result<(), CommandError> {
+    let (name, detach) = (&arguments.application, arguments.detach);
+    let application = connection.application(name).await?;
+    let doing = format!("restart `{}`", application.name);
+    let send = async || {
+        connection
+            .change(&RESTART, application.id, &(), &doing)
+            .await
+    };
+    let started = in_turn(connection, name, send).await?;
+    finish(connection, &started, &doing, detach).await?;
+    if !detach {
+        tell_unkept(connection, name, Some(&application)).await;
+    }
+    Ok(())
+}

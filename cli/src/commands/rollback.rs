@@ -1,0 +1,56 @@
+//! `pm rollback`: makes an earlier release current again.
+
+use clap::Args;
+use common::api::VersionAction;
+use common::api::applications::{ACT_ON_VERSION, ROLLBACK};
+use common::id::{ApplicationName, VersionNumber};
+
+use super::job::finish;
+use super::scale::tell_changes;
+use crate::connection::Connection;
+use crate::connection::queue::in_turn;
+use crate::error::CommandError;
+use crate::terminal::value;
+
+/// Arguments of `pm rollback`.
+#[derive(Debug, Args)]
+pub(crate) struct RollbackArguments {
+    /// The application.
+    application: ApplicationName,
+    /// The release, as in `pm release list` [default: the one that was current before].
+    #[arg(value_parser = value::release)]
+    release: Option<VersionNumber>,
+    /// The release, if the application is left out.
+    #[arg(long, value_name = "RELEASE", value_parser = value::release, conflicts_with = "release")]
+    to: Option<VersionNumber>,
+    /// Return immediately instead of waiting.
+    #[arg(long)]
+    detach: bool,
+}
+
+/// Rolls back, and waits for it unless `--detach` is given.
+pub(crate) async fn run(
+    connection: &Connection,
+    arguments: &RollbackArguments,
+) -> Result<(), CommandError> {
+    let (name, detach) = (&arguments.application, arguments.detach);
+    let application = connection.application(name).await?;
+    let doing = format!("roll `{}` back", application.name);
+    let send = async || match arguments.release.or(arguments.to) {
+        Some(release) => {
+            let path = (application.id, release, VersionAction::Promote);
+            connection.change(&ACT_ON_VERSION, path, &(), &doing).await
+        }
+        None => {
+            connection
+                .change(&ROLLBACK, application.id, &(), &doing)
+                .await
+        }
+    };
+    let started = in_turn(connection, name, send).await?;
+    finish(connection, &started, &doing, detach).await?;
+    if !detach && application.weight.is_none() {
+        tell_changes(connection, name).await;
+    }
+    Ok(())
+}

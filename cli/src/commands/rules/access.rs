@@ -1,0 +1,93 @@
+//! `pm route access`: a password, a login or a list of addresses in front of an application.
+
+use clap::{ArgAction, Subcommand};
+use common::api::rules::{RuleChange, RulesView};
+use common::id::ApplicationName;
+use common::network::Network;
+
+use super::{apply, listed, network};
+use crate::commands::login::Secrets;
+use crate::connection::Connection;
+use crate::error::CommandError;
+use crate::terminal::value;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AccessVerb {
+    /// Show who can reach an application.
+    Show {
+        /// The application.
+        application: ApplicationName,
+    },
+    /// Set a visitor's password, from the terminal or standard input.
+    Password {
+        /// The application.
+        application: ApplicationName,
+        /// The name that the visitor types.
+        user: String,
+        /// Remove this visitor instead.
+        #[arg(long)]
+        remove: bool,
+    },
+    /// Make visitors sign in as users who have a role for the application.
+    Login {
+        /// The application.
+        application: ApplicationName,
+        /// `on` or `off`.
+        #[arg(value_name = "on|off", default_value = "on", action = ArgAction::Set, value_parser = value::boolean)]
+        is_on: bool,
+    },
+    /// Replace the list of addresses that can connect.
+    Allow {
+        /// The application.
+        application: ApplicationName,
+        /// Addresses, or ranges such as 10.0.0.0/8.
+        #[arg(required_unless_present = "all", value_delimiter = ',', value_parser = network)]
+        networks: Vec<Network>,
+        /// Allow all addresses again.
+        #[arg(long, conflicts_with = "networks")]
+        all: bool,
+    },
+}
+
+pub(crate) async fn run(connection: &Connection, verb: &AccessVerb) -> Result<(), CommandError> {
+    let (application, change) = match verb {
+        AccessVerb::Show { application } => (application, None),
+        AccessVerb::Password {
+            application,
+            user,
+            remove,
+        } => {
+            let ask = || Secrets::new("set the password").choose("Password");
+            let (user, password) = (user.clone(), (!remove).then(ask).transpose()?);
+            (application, Some(RuleChange::Password { user, password }))
+        }
+        AccessVerb::Login { application, is_on } => {
+            (application, Some(RuleChange::Login { is_on: *is_on }))
+        }
+        AccessVerb::Allow {
+            application,
+            networks,
+            ..
+        } => {
+            let networks = networks.clone();
+            (application, Some(RuleChange::Networks { networks }))
+        }
+    };
+    apply(connection, application, change, in_words).await
+}
+
+fn in_words(rules: &RulesView) -> String {
+    let mut text = format!(
+        "addresses  {}\npasswords  {}\nlogin      {}\n",
+        listed(&rules.networks, "all"),
+        listed(&rules.users, "none"),
+        if rules.login { "on" } else { "off" }
+    );
+    text.extend(
+        rules
+            .restricted_types
+            .iter()
+            .map(|name| format!("The `access` of `{name}` in the manifest applies too.\n")),
+    );
+    text
+}

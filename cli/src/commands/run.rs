@@ -1,0 +1,294 @@
+//! `pm run` and `pm app exec`: run a command in an application, with the user's terminal.
+
+use std::io::{self, IsTerminal as _, Read as _, Write as _};
+use std::os::fd::AsFd as _;
+use std::pin::pin;
+
+use bytes::Bytes;
+use clap::Args;
+use common::api::ApplicationView;
+use common::api::runs::{RUN, RunEnd, RunRequest, START, StartRun, Terminal, TerminalSize};
+use common::frames::{FrameKind, Frames, frame};
+use common::id::{ApplicationId, ApplicationName, InstanceId, InstanceTypeName};
+use futures_util::{StreamExt as _, stream};
+use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::mpsc;
+
+use super::job::finish;
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+
+/// Arguments of `pm run`.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+The command uses the terminal, or the input and output, of `pm`, and `pm` ends with its exit code. The command ends
+when `pm` does, unless you use --detach: then it continues as a job, whose log has the output. On a terminal and in
+logs, secrets are replaced by •••.")]
+pub(crate) struct RunArguments {
+    /// The application.
+    application: ApplicationName,
+    /// Use the runtime and variables of this instance type [default: the first one].
+    #[arg(long = "type", value_name = "TYPE")]
+    instance_type: Option<InstanceTypeName>,
+    /// Return immediately instead of waiting.
+    #[arg(long)]
+    detach: bool,
+    /// The program and its arguments, which no shell interprets.
+    #[arg(required = true, last = true, value_name = "COMMAND")]
+    command: Vec<String>,
+}
+
+/// Arguments of `pm app exec`.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+  pm app exec 12 -- ps aux
+  pm app exec 12 -- sh
+`pm status APP` shows the numbers. The command shares the instance's limits, and ends with it at the latest.")]
+pub(crate) struct ExecArguments {
+    /// The instance's number.
+    instance: InstanceId,
+    /// The program and its arguments, which no shell interprets.
+    #[arg(required = true, last = true, value_name = "COMMAND")]
+    command: Vec<String>,
+}
+
+/// The most that is read from standard input at once.
+const PIECE_BYTES: usize = 64 * 1024;
+/// Pieces of input that wait to be sent. When there are more, reading pauses.
+const PIECES_WAITING: usize = 16;
+
+/// Runs a command in a new instance.
+pub(crate) async fn run(
+    connection: &Connection,
+    arguments: &RunArguments,
+) -> Result<(), CommandError> {
+    let name = &arguments.application;
+    let application = connection.application(name).await?;
+    let RunArguments {
+        instance_type,
+        command,
+        ..
+    } = arguments;
+    let doing = format!("run `{}` in `{name}`", command[0]);
+    if matches!(&command[..], [line] if line.contains(' ')) {
+        connection.progress.line(
+            "notice: no shell reads this command; for pipes and variables, write `-- sh -c '…'`",
+        );
+    }
+    if arguments.detach {
+        let wanted = StartRun {
+            command: command.clone(),
+            instance_type: instance_type.clone(),
+        };
+        let started = connection
+            .change(&START, application.id, &wanted, &doing)
+            .await?;
+        return finish(connection, &started, &doing, true).await;
+    }
+    let request = RunRequest {
+        command: command.clone(),
+        instance_type: instance_type.clone(),
+        instance: None,
+        keeps_output: !io::stdout().is_terminal(),
+        skips_startup: false,
+        terminal: terminal(),
+    };
+    attend(connection, application.id, request, doing).await
+}
+
+/// Runs a command inside a running instance.
+pub(crate) async fn exec(
+    connection: &Connection,
+    arguments: &ExecArguments,
+) -> Result<(), CommandError> {
+    let instance = arguments.instance;
+    let doing = format!("run `{}` in instance {instance}", arguments.command[0]);
+    let applications = connection.client.applications(None, None).await;
+    let applications = applications.map_err(connection.failed(doing.clone()))?;
+    let has_it = |view: &&ApplicationView| {
+        let types = view.versions.iter().flat_map(|one| &one.instance_types);
+        types
+            .flat_map(|one| &one.instances)
+            .any(|one| one.id == instance)
+    };
+    let Some(application) = applications.iter().find(has_it) else {
+        let why =
+            "there is no such instance, or you may not see it; `pm status APP` lists the instances";
+        return Err(CommandError::new(code::FAILED, doing, why));
+    };
+    let request = RunRequest {
+        command: arguments.command.clone(),
+        instance_type: None,
+        instance: Some(instance),
+        keeps_output: !io::stdout().is_terminal(),
+        skips_startup: false,
+        terminal: terminal(),
+    };
+    attend(connection, application.id, request, doing).await
+}
+
+/// The user's terminal, unless input or output is redirected.
+pub(crate) fn terminal() -> Option<Terminal> {
+    let has_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
+    has_terminal.then(|| Terminal {
+        kind: std::env::var("TERM").unwrap_or_else(|_| "dumb".to_owned()),
+        size: size(),
+    })
+}
+
+/// Runs a command with the input and output of this process, and returns its outcome.
+pub(crate) async fn attend(
+    connection: &Connection,
+    application: ApplicationId,
+    request: RunRequest,
+    doing: String,
+) -> Result<(), CommandError> {
+    let has_terminal = request.terminal.is_some();
+    let request = serde_json::to_vec(&request)
+        .map_err(|error| CommandError::new(code::FAILED, &doing, error.to_string()))?;
+    let (sender, frames) = mpsc::channel(PIECES_WAITING);
+    let begin = frame(FrameKind::Begin, &request).into();
+    sender.send(begin).await.unwrap_or_default();
+    let frames = stream::unfold(frames, |mut frames| async move {
+        Some((Ok(frames.recv().await?), frames))
+    });
+    let output = connection
+        .client
+        .stream(&RUN, application, Some(frames.boxed()))
+        .await
+        .map_err(connection.failed(&doing))?;
+    let raw = has_terminal.then(Raw::begin).flatten();
+    type_into(sender, has_terminal);
+    let end = show(output, connection, &doing).await;
+    drop(raw);
+    match end? {
+        RunEnd {
+            code: Some(0),
+            message: None,
+        } => Ok(()),
+        RunEnd {
+            code: Some(exit_code),
+            message: None,
+        } => Err(CommandError::told(exit_code)),
+        RunEnd { message, .. } => {
+            let why = message.unwrap_or_else(|| "the command did not start".to_owned());
+            Err(CommandError::new(code::FAILED, doing, why))
+        }
+    }
+}
+
+/// Sends the user's input, and the terminal's size whenever that changes.
+fn type_into(sender: mpsc::Sender<Bytes>, has_terminal: bool) {
+    let typing = sender.clone();
+    // Not a thread of the runtime, which would wait for a key at the end.
+    std::thread::spawn(move || {
+        let mut buffer = vec![0; PIECE_BYTES];
+        let mut input = io::stdin();
+        loop {
+            let piece = match input.read(&mut buffer) {
+                Ok(0) | Err(_) => frame(FrameKind::InputEnd, &[]),
+                Ok(count) => frame(FrameKind::Input, &buffer[..count]),
+            };
+            let is_over = piece.len() == frame(FrameKind::InputEnd, &[]).len();
+            if typing.blocking_send(piece.into()).is_err() || is_over {
+                break;
+            }
+        }
+    });
+    tokio::spawn(async move {
+        let mut changes = signal(SignalKind::window_change()).ok();
+        // Keeps the sender until the command ends: closing the stream would end the request.
+        loop {
+            match changes.as_mut().filter(|_| has_terminal) {
+                Some(changes) => changes.recv().await,
+                None => std::future::pending().await,
+            };
+            let size = serde_json::to_vec(&size()).unwrap_or_default();
+            if sender
+                .send(frame(FrameKind::Size, &size).into())
+                .await
+                .is_err()
+            {
+                break;
+            }
+        }
+    });
+}
+
+async fn show(
+    output: impl futures_util::Stream<Item = Result<Bytes, pacemaker_client::Error>>,
+    connection: &Connection,
+    doing: &str,
+) -> Result<RunEnd, CommandError> {
+    let mut output = pin!(output);
+    let mut frames = Frames::default();
+    let broken = |why: &str| CommandError::new(code::FAILED, doing, why);
+    while let Some(piece) = output.next().await {
+        frames.push(&piece.map_err(connection.failed(doing))?);
+        while let Some((kind, content)) = frames
+            .next_frame()
+            .map_err(|error| broken(&error.to_string()))?
+        {
+            let written = match kind {
+                FrameKind::Output => {
+                    let mut stdout = io::stdout().lock();
+                    stdout.write_all(&content).and_then(|()| stdout.flush())
+                }
+                FrameKind::Errors => io::stderr().lock().write_all(&content),
+                FrameKind::End => {
+                    return serde_json::from_slice(&content)
+                        .map_err(|error| broken(&error.to_string()));
+                }
+                FrameKind::Begin | FrameKind::Input | FrameKind::InputEnd | FrameKind::Size => {
+                    Ok(())
+                }
+            };
+            if let Err(error) = written {
+                // The reader closed stdout, as `head -1` does, so the command ends too.
+                let is_left = error.kind() == io::ErrorKind::BrokenPipe;
+                return match is_left {
+                    true => Ok(RunEnd {
+                        code: Some(141),
+                        message: None,
+                    }),
+                    false => Err(CommandError::file(doing, &error)),
+                };
+            }
+        }
+    }
+    Err(broken(
+        "the connection to the node was lost, which ended the command",
+    ))
+}
+
+fn size() -> TerminalSize {
+    let size = rustix::termios::tcgetwinsize(io::stdout());
+    size.map_or_else(
+        |_| TerminalSize::default(),
+        |size| TerminalSize {
+            rows: size.ws_row,
+            columns: size.ws_col,
+        },
+    )
+}
+
+/// The terminal in raw mode, which passes on every key. Dropping this restores it.
+pub(crate) struct Raw(Termios);
+
+impl Raw {
+    /// Returns `None` if standard input is not a terminal.
+    pub(crate) fn begin() -> Option<Self> {
+        let before = tcgetattr(io::stdin().as_fd()).ok()?;
+        let mut raw = before.clone();
+        cfmakeraw(&mut raw);
+        tcsetattr(io::stdin().as_fd(), SetArg::TCSANOW, &raw).ok()?;
+        Some(Self(before))
+    }
+}
+
+impl Drop for Raw {
+    fn drop(&mut self) {
+        tcsetattr(io::stdin().as_fd(), SetArg::TCSANOW, &self.0).unwrap_or_default();
+    }
+}

@@ -1,0 +1,274 @@
+//! `pm scale`: changes the number of instances of the current version.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::Args;
+use common::api::applications::SCALE;
+use common::api::{ApplicationView, InstanceTypeView, ScaleRequest};
+use common::id::{ApplicationName, InstanceTypeName};
+use common::instance::InstanceState;
+
+use super::status::count_running;
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+use crate::terminal::output::table;
+use crate::terminal::suggestion::typed_application;
+
+/// Arguments of `pm scale`.
+#[derive(Debug, Args)]
+pub(crate) struct ScaleArguments {
+    /// The application.
+    application: ApplicationName,
+    /// The new number of instances of each type, such as web=3.
+    #[arg(required = true, value_name = "TYPE=N")]
+    quantities: Vec<Quantity>,
+    /// Return immediately instead of waiting until that many run.
+    #[arg(long)]
+    detach: bool,
+}
+
+/// A number of instances of a type, written `web=3`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Quantity {
+    instance_type: InstanceTypeName,
+    quantity: u32,
+}
+
+impl std::str::FromStr for Quantity {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let Some((instance_type, quantity)) = text.split_once('=') else {
+            return Err("expected TYPE=N, such as web=3".to_owned());
+        };
+        Ok(Self {
+            instance_type: instance_type
+                .parse()
+                .map_err(|error: common::id::NameError| error.to_string())?,
+            quantity: quantity
+                .parse()
+                .map_err(|_| format!("`{quantity}` is not a number of instances"))?,
+        })
+    }
+}
+
+/// How long to wait for the new number: longer than instances may take to start and to stop by default.
+const WAIT_LIMIT: Duration = Duration::from_secs(120);
+/// When to print a hint: later than most applications need to start.
+const HINT_AFTER: Duration = Duration::from_secs(5);
+/// The time between two requests for the state of the application, which cannot be watched.
+const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// After this many restarts, an instance is considered unable to start.
+const HOPELESS_RESTARTS: u32 = 2;
+
+/// Changes the quantities, and waits until they are reached unless `--detach` is given.
+pub(crate) async fn run(
+    connection: &Connection,
+    arguments: &ScaleArguments,
+) -> Result<(), CommandError> {
+    let application = connection.application(&arguments.application).await?;
+    let wanted: Vec<String> = arguments
+        .quantities
+        .iter()
+        .map(|quantity| format!("{}={}", quantity.instance_type, quantity.quantity))
+        .collect();
+    let doing = format!("scale `{}` to {}", application.name, wanted.join(" "));
+    let quantities: BTreeMap<InstanceTypeName, u32> = arguments
+        .quantities
+        .iter()
+        .map(|quantity| (quantity.instance_type.clone(), quantity.quantity))
+        .collect();
+    let request = ScaleRequest { quantities };
+    let mut view = connection
+        .change(&SCALE, application.id, &request, &doing)
+        .await?;
+    if !arguments.detach {
+        connection.progress.spin(&doing);
+        view = wait(connection, view, &request, &doing).await?;
+        connection.progress.clear();
+    }
+    connection.output.result(&view, |view| {
+        let rows = current_types(view).map(|instance_type| {
+            vec![
+                instance_type.name.to_string(),
+                count_running(instance_type).to_string(),
+                instance_type.quantity.to_string(),
+            ]
+        });
+        table(&["TYPE", "RUNNING", "WANTED"], rows)
+    })
+}
+
+/// Reports types whose number of instances differs from the previous version. A manifest that sets one overrides `pm
+/// scale`, and nobody should learn that from an overload.
+pub(crate) async fn tell_changes(connection: &Connection, application: &ApplicationName) {
+    // The request itself has succeeded, so failures of this extra information are ignored.
+    let Ok(view) = connection.application(application).await else {
+        return;
+    };
+    let mut versions = view.versions.iter();
+    let Some(before) = versions.find(|version| Some(version.number) == view.previous) else {
+        return;
+    };
+    for now in current_types(&view) {
+        let mut types = before.instance_types.iter();
+        if let Some(before) = types.find(|before| before.name == now.name)
+            && before.quantity != now.quantity
+        {
+            connection.progress.line(&format!(
+                "instances of `{}`: {} now, but {} in release {}. To let `pm scale` decide for all releases, remove `quantity` from the manifest",
+                now.name,
+                now.quantity,
+                before.quantity,
+                view.previous.unwrap_or_default()
+            ));
+        }
+    }
+}
+
+fn current_types(view: &ApplicationView) -> impl Iterator<Item = &InstanceTypeView> {
+    view.versions
+        .iter()
+        .filter(|version| version.is_current)
+        .flat_map(|version| &version.instance_types)
+}
+
+async fn wait(
+    connection: &Connection,
+    mut view: ApplicationView,
+    request: &ScaleRequest,
+    doing: &str,
+) -> Result<ApplicationView, CommandError> {
+    let mut interval = tokio::time::interval(LOOK_INTERVAL);
+    let deadline = tokio::time::Instant::now() + WAIT_LIMIT;
+    let mut hint_at = Some(tokio::time::Instant::now() + HINT_AFTER);
+    loop {
+        let asked = || {
+            current_types(&view)
+                .filter(|instance_type| request.quantities.contains_key(&instance_type.name))
+        };
+        if asked().all(is_reached) {
+            return Ok(view);
+        }
+        if let Some(error) = asked().find_map(|instance_type| hopeless(instance_type, doing)) {
+            return Err(error);
+        }
+        if hint_at.is_some_and(|at| at <= tokio::time::Instant::now()) {
+            hint_at = None;
+            connection.progress.line(&format!(
+                "still waiting; `pm why {}` shows the reason",
+                typed_application(&view)
+            ));
+        }
+        if tokio::time::Instant::now() >= deadline {
+            return Err(CommandError::new(
+                code::FAILED,
+                doing,
+                format!(
+                    "it took longer than {}s; the cluster keeps trying",
+                    WAIT_LIMIT.as_secs()
+                ),
+            )
+            .next(format!(
+                "`pm why {}` shows the reason",
+                typed_application(&view)
+            )));
+        }
+        interval.tick().await;
+        view = connection
+            .client
+            .application(view.id)
+            .await
+            .map_err(connection.failed(doing))?;
+    }
+}
+
+/// True if exactly the wanted number of instances is running, and no others exist.
+fn is_reached(instance_type: &InstanceTypeView) -> bool {
+    count_running(instance_type) == instance_type.quantity
+        && u32::try_from(instance_type.instances.len()) == Ok(instance_type.quantity)
+}
+
+/// The error of an instance that cannot start. While there are more instances than wanted, it may be the one that is
+/// removed, so there is no error yet.
+fn hopeless(instance_type: &InstanceTypeView, doing: &str) -> Option<CommandError> {
+    let count = u32::try_from(instance_type.instances.len());
+    if count.is_ok_and(|count| count > instance_type.quantity) {
+        return None;
+    }
+    let instance = instance_type.instances.iter().find(|instance| {
+        instance.state == InstanceState::Failed && instance.restarts >= HOPELESS_RESTARTS
+    })?;
+    let failure = instance.failure.as_ref()?;
+    let mut error = CommandError::new(
+        code::FAILED,
+        doing,
+        format!(
+            "instance {} of `{}` does not start: {}; the cluster keeps trying",
+            instance.id, instance_type.name, failure.message
+        ),
+    )
+    .next(format!(
+        "`pm why instance:{}` explains the failure",
+        instance.id
+    ));
+    error.output.clone_from(&failure.output_tail);
+    Some(error)
+}
+
+#[cfg(test)]
+mod tests {
+    use common::id::{InstanceId, NodeId};
+    use common::instance::{Failure, FailureCode, InstanceGoal};
+    use common::time::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn instance_that_may_be_the_one_to_go_is_no_failure() {
+        let failing = common::api::InstanceView {
+            id: InstanceId(7),
+            node: NodeId(1),
+            goal: InstanceGoal::Running,
+            state: InstanceState::Failed,
+            port: None,
+            pid: None,
+            restarts: HOPELESS_RESTARTS,
+            failure: Some(Failure {
+                code: FailureCode::Exited,
+                message: "exited with code 7".to_owned(),
+                output_tail: String::new(),
+            }),
+            since: Timestamp(0),
+            unreachable_from: Vec::new(),
+            unready: None,
+            is_overloaded: false,
+            is_moving: false,
+            is_asleep: false,
+            usage: None,
+        };
+        let mut web = InstanceTypeView {
+            image: None,
+            interpolates: false,
+            auto_update: false,
+            port: None,
+            name: "web".parse().unwrap(),
+            quantity: 1,
+            hostnames: Vec::new(),
+            instances: vec![failing],
+        };
+        assert!(hopeless(&web, "scale").is_some());
+
+        web.quantity = 0;
+
+        assert!(hopeless(&web, "scale").is_none());
+    }
+
+    #[test]
+    fn quantities_are_checked() {
+        assert!("web=3".parse::<Quantity>().is_ok());
+        assert!("web".parse::<Quantity>().is_err());
+        assert!("web=-1".parse::<Quantity>().is_err());
+    }
+}

@@ -1,0 +1,259 @@
+//! `pm service`: manages the databases and directories of applications from outside.
+//!
+//! ```text
+//! pm service export ─► pm run ─► pm service client, in a new instance ─► pg_dump ─► standard output
+//! ```
+//! The commands run inside the application. So everyone who may run commands there can use its services, from any
+//! machine and without a database account of their own, and exported data is not stored on the way.
+
+pub(crate) mod backup;
+mod change;
+mod clone;
+mod copy;
+mod empty;
+mod list;
+mod moving;
+mod recover;
+pub(crate) mod restore;
+mod sets;
+mod standby;
+pub(crate) mod store;
+mod transfer;
+mod tunnel;
+mod upgrade;
+mod upload;
+
+use std::io::{self, IsTerminal as _};
+
+use clap::{Args, Subcommand, ValueEnum as _};
+use common::api::ApplicationView;
+use common::api::applications::ServiceView;
+use common::api::runs::RunRequest;
+use common::id::{ApplicationName, ServiceName};
+use common::manifest::service::PARAMETERS;
+use service_tools::ClientTask;
+
+use super::run::{attend, terminal};
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+
+pub(crate) use self::backup::follow as follow_order;
+pub(crate) use self::change::has_final_backup;
+pub(crate) use self::clone::copy_data;
+pub(crate) use self::restore::{describe_restore, order as order_restore};
+pub(crate) use self::sets::make_set;
+pub(crate) use self::standby::force as force_primary;
+pub(crate) use self::transfer::write_out;
+pub(crate) use self::tunnel::{Tunnel, explain_forwarding, output_of};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ServiceVerb {
+    /// List the services of an application, or of the whole workspace.
+    List {
+        /// Only this application.
+        application: Option<ApplicationName>,
+    },
+    /// Show a service: its provider, its size, its standby, its sessions and its backups.
+    Show(ServiceTarget),
+    /// Open the shell of a database (psql, mysql, redis-cli) with the application's credentials, or a shell in a
+    /// directory.
+    ///
+    /// The name of a copy that `pm service restore --into` has made opens that copy.
+    Shell(ServiceTarget),
+    /// Forward a port on this machine to a database, until Ctrl-C.
+    Tunnel(tunnel::TunnelArguments),
+    /// Write a service's data to standard output, for `pm service import`.
+    Export(ServiceTarget),
+    /// Import data from standard input into a service.
+    ///
+    /// For a database, this is SQL or the output of pg_dump, also compressed by gzip; for Redis, an export of another
+    /// one; for a directory, a tar.gz. A backup is made first, and kept for a week.
+    Import(transfer::ImportArguments),
+    /// Make a backup, or schedule, download and delete backups.
+    Backup(backup::BackupArguments),
+    /// Replace a service's data with a backup, or restore a copy next to it.
+    Restore(restore::RestoreArguments),
+    /// Replace a service's data with the current data of another application, also in another workspace.
+    Clone(clone::CloneArguments),
+    /// Add a service that the manifest does not ask for, even before the first deployment.
+    Create(change::CreateArguments),
+    /// Let an application use a service of another application.
+    Attach(change::AttachArguments),
+    /// Remove a service that `create` or `attach` added; its data is kept.
+    Detach(change::DetachArguments),
+    /// Delete the data of a service that the application no longer uses; a final backup is kept for a week.
+    Delete(change::DeleteArguments),
+    /// Change a service's password with a new release.
+    ///
+    /// The old password works until no process uses it any more.
+    Rotate(ServiceTarget),
+    /// Move a directory, or a database server that the cluster runs, to another node.
+    ///
+    /// It is copied while it runs, and then stops for the last changes. A database with a standby only pauses for a second.
+    Move(moving::MoveArguments),
+    /// Keep a second server of a managed PostgreSQL on another node, which takes over if the first one dies.
+    Standby(standby::StandbyArguments),
+    /// Let a PostgreSQL on this machine serve although its standby and the pacemakers are gone.
+    ForcePrimary(standby::ForceArguments),
+    /// Upgrade a managed PostgreSQL to the newest major version on its node.
+    ///
+    /// The new version is tried on a copy, while the service is down. The old data is kept for a week.
+    Upgrade(upgrade::UpgradeArguments),
+    /// Choose where backups are kept: on the pacemakers, or in an S3 bucket.
+    ///
+    /// The bucket's secret key is asked for.
+    #[command(hide = true)]
+    Store(store::StoreArguments),
+    /// Connect standard input and output to a database; started for a port that SSH forwards.
+    #[command(hide = true)]
+    Connect(ServiceTarget),
+    /// Run the client of a service inside an application; started by `pm service`.
+    #[command(hide = true)]
+    Client(service_tools::ClientArguments),
+}
+
+/// A service of an application.
+#[derive(Debug, Args)]
+pub(crate) struct ServiceTarget {
+    /// The application.
+    application: ApplicationName,
+    /// The service; may be omitted if there is only one database.
+    service: Option<ServiceName>,
+}
+
+/// The path of `pm` for processes of applications.
+pub(crate) const PM: &str = "/run/paasmaker/pm";
+
+pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> Result<(), CommandError> {
+    match verb {
+        ServiceVerb::List { application } => list::run(connection, application.as_ref()).await,
+        ServiceVerb::Show(target) => list::show(connection, target).await,
+        ServiceVerb::Shell(target) => copy::shell(connection, target).await,
+        ServiceVerb::Tunnel(arguments) => tunnel::run(connection, arguments).await,
+        ServiceVerb::Connect(target) => enter(connection, target, ClientTask::Connect).await,
+        ServiceVerb::Export(target) => {
+            if io::stdout().is_terminal() {
+                let why = "the data would fill the terminal: redirect it to a file with `>`";
+                let doing = format!("export a service of `{}`", target.application);
+                return Err(CommandError::new(code::USAGE, doing, why));
+            }
+            transfer::export(connection, target).await
+        }
+        ServiceVerb::Import(arguments) => {
+            let target = &arguments.target;
+            if io::stdin().is_terminal() {
+                let why = "the data is read from standard input: redirect a file to it with `<`";
+                let doing = format!("import into a service of `{}`", target.application);
+                return Err(CommandError::new(code::USAGE, doing, why));
+            }
+            if !arguments.no_backup {
+                transfer::back_up_first(connection, target).await?;
+            }
+            transfer::import(connection, target).await
+        }
+        ServiceVerb::Backup(arguments) => backup::run(connection, arguments).await,
+        ServiceVerb::Restore(arguments) if arguments.empty => {
+            empty::run(connection, arguments).await
+        }
+        ServiceVerb::Restore(arguments) => restore::run(connection, arguments).await,
+        ServiceVerb::Clone(arguments) => clone::run(connection, arguments).await,
+        ServiceVerb::Create(arguments) => change::create(connection, arguments).await,
+        ServiceVerb::Attach(arguments) => change::attach(connection, arguments).await,
+        ServiceVerb::Detach(arguments) => change::detach(connection, arguments).await,
+        ServiceVerb::Delete(arguments) => change::delete(connection, arguments).await,
+        ServiceVerb::Move(arguments) => moving::run(connection, arguments).await,
+        ServiceVerb::Upgrade(arguments) => upgrade::run(connection, arguments).await,
+        ServiceVerb::Store(arguments) => store::run(connection, arguments).await,
+        ServiceVerb::Rotate(target) => change::rotate(connection, target).await,
+        ServiceVerb::Standby(arguments) => standby::run(connection, arguments).await,
+        ServiceVerb::Client(_) | ServiceVerb::ForcePrimary(_) => {
+            unreachable!("it needs no connection")
+        }
+    }
+}
+
+async fn enter(
+    connection: &Connection,
+    target: &ServiceTarget,
+    task: ClientTask,
+) -> Result<(), CommandError> {
+    enter_with(connection, target, task, &[]).await
+}
+
+/// Runs the client with further options.
+async fn enter_with(
+    connection: &Connection,
+    target: &ServiceTarget,
+    task: ClientTask,
+    options: &[&str],
+) -> Result<(), CommandError> {
+    let name = &target.application;
+    let application = connection.application(name).await?;
+    let doing = match task {
+        ClientTask::Export => "export",
+        ClientTask::Import => "import into",
+        ClientTask::Connect => "connect to",
+        _ => "open the shell of",
+    };
+    let mut request = RunRequest {
+        keeps_output: matches!(task, ClientTask::Export | ClientTask::Connect),
+        terminal: terminal().filter(|_| task == ClientTask::Shell),
+        ..request(target, task)
+    };
+    let options = options.iter().copied().map(str::to_owned);
+    request.command.extend(options);
+    let doing = format!("{doing} a service of `{name}`");
+    attend(connection, application.id, request, doing).await
+}
+
+/// The request that runs a task of a service's client.
+fn request(target: &ServiceTarget, task: ClientTask) -> RunRequest {
+    let word = task.to_possible_value().unwrap_or_default();
+    let mut command = vec![PM.to_owned()];
+    command.extend(["service", "client", word.get_name()].map(str::to_owned));
+    command.extend(target.service.iter().map(ToString::to_string));
+    RunRequest {
+        command,
+        instance_type: None,
+        instance: None,
+        keeps_output: true,
+        // Startup commands may need the data that is to be imported, or create it themselves.
+        skips_startup: true,
+        terminal: None,
+    }
+}
+
+/// The service with the given name, or the only one with data.
+async fn find(
+    connection: &Connection,
+    target: &ServiceTarget,
+    doing: &str,
+) -> Result<(ApplicationView, ServiceView), CommandError> {
+    let application = connection.application(&target.application).await?;
+    choose(application, target.service.as_ref(), doing)
+}
+
+/// The same among the services of an application that was already looked up.
+fn choose(
+    application: ApplicationView,
+    name: Option<&ServiceName>,
+    doing: &str,
+) -> Result<(ApplicationView, ServiceView), CommandError> {
+    let services = application.services.iter();
+    let mut chosen = services.clone().filter(|service| match name {
+        Some(name) => service.name == *name,
+        None => service.plugin.as_str() != PARAMETERS,
+    });
+    let why = match (chosen.next().cloned(), chosen.next()) {
+        (Some(service), None) => return Ok((application, service)),
+        (Some(_), Some(_)) => "it has several services",
+        (None, _) if application.services.is_empty() => {
+            let why = "the application has no services: add one to its manifest under `services`";
+            return Err(CommandError::new(code::FAILED, doing, why));
+        }
+        (None, _) => "it has no service with that name",
+    };
+    let names: Vec<&str> = services.map(|service| service.name.as_str()).collect();
+    let why = format!("{why}: choose one of {}", names.join(", "));
+    Err(CommandError::new(code::FAILED, doing, why))
+}

@@ -1,0 +1,213 @@
+//! `pm service create`, `attach`, `detach`, `delete` and `rotate`.
+
+use clap::Args;
+use common::api::applications::ServiceView;
+use common::api::backups::BackupOccasion;
+use common::api::services::{
+    ADD, ATTACH, AttachRequest, DETACH, Origin, REMOVE, REMOVE_WITHOUT_BACKUP, ROTATE,
+    ServiceRequest,
+};
+use common::id::{ApplicationName, PluginName, ServiceName};
+use common::manifest::service::{FILESYSTEM, database};
+use serde_json::json;
+
+use super::backup::make_temporary;
+use super::{ServiceTarget, find};
+use crate::commands::job::finish;
+use crate::connection::{Connection, new_application};
+use crate::error::{CommandError, code};
+use crate::terminal::confirm;
+use crate::terminal::suggestion::{typed_application, without_asking};
+
+/// Arguments of `pm service create`.
+#[derive(Debug, Args)]
+pub(crate) struct CreateArguments {
+    /// The application.
+    application: ApplicationName,
+    /// The service's name in the application.
+    service: ServiceName,
+    /// The plugin that manifests would name, such as paasmaker.service.postgres, or just postgres.
+    #[arg(long)]
+    plugin: PluginName,
+}
+
+/// Arguments of `pm service attach`.
+#[derive(Debug, Args)]
+pub(crate) struct AttachArguments {
+    /// The application that may use it.
+    application: ApplicationName,
+    /// The service's name in this application.
+    service: ServiceName,
+    /// The application that the service belongs to.
+    #[arg(long, value_name = "APPLICATION")]
+    of: ApplicationName,
+    /// The service's name in the application that it belongs to [default: the same name].
+    #[arg(long, value_name = "SERVICE")]
+    named: Option<ServiceName>,
+}
+
+/// Arguments of `pm service detach`.
+#[derive(Debug, Args)]
+pub(crate) struct DetachArguments {
+    /// The application.
+    application: ApplicationName,
+    /// The service.
+    service: ServiceName,
+}
+
+/// Arguments of `pm service delete`.
+#[derive(Debug, Args)]
+pub(crate) struct DeleteArguments {
+    /// The application.
+    application: ApplicationName,
+    /// The service.
+    service: ServiceName,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    yes: bool,
+    /// Do not make a final backup.
+    #[arg(long)]
+    no_backup: bool,
+}
+
+pub(super) async fn create(
+    connection: &Connection,
+    arguments: &CreateArguments,
+) -> Result<(), CommandError> {
+    let CreateArguments {
+        application: name,
+        service,
+        plugin,
+    } = arguments;
+    let doing = format!("add the service `{service}` to `{name}`");
+    let request = ServiceRequest {
+        workspace: connection.workspace.clone(),
+        application: name.clone(),
+        service: service.clone(),
+        plugin: plugin.clone(),
+    };
+    new_application::mention(connection, name).await;
+    let added = connection.change(&ADD, (), &request, &doing).await?;
+    if let Some(started) = &added.job {
+        return finish(connection, started, &doing, false).await;
+    }
+    connection.output.result(&added, |_| {
+        format!("Saved. `{service}` is created with the next deployment of `{name}`.")
+    })
+}
+
+/// Lets an application use a service of another one.
+pub(super) async fn attach(
+    connection: &Connection,
+    arguments: &AttachArguments,
+) -> Result<(), CommandError> {
+    let AttachArguments {
+        application: name,
+        service,
+        of,
+        named,
+    } = arguments;
+    let origin = Origin {
+        application: connection.application(of).await?.id,
+        service: named.as_ref().unwrap_or(service).clone(),
+    };
+    let body = AttachRequest {
+        plugin: None,
+        of: Some(origin),
+    };
+    let application = connection.application(name).await?;
+    let doing = format!("attach the service `{service}` to `{name}`");
+    let names = (application.id, service.clone());
+    let started = connection.change(&ATTACH, names, &body, &doing).await?;
+    finish(connection, &started, &doing, false).await
+}
+
+pub(super) async fn detach(
+    connection: &Connection,
+    DetachArguments {
+        application: name,
+        service,
+    }: &DetachArguments,
+) -> Result<(), CommandError> {
+    let application = connection.application(name).await?;
+    let doing = format!("detach `{service}` from `{name}`");
+    let names = (application.id, service.clone());
+    let started = connection.change(&DETACH, names, &(), &doing).await?;
+    finish(connection, &started, &doing, false).await
+}
+
+/// Only the last backup outlives the service, so the user has to type the service's name again.
+pub(super) async fn delete(
+    connection: &Connection,
+    arguments: &DeleteArguments,
+) -> Result<(), CommandError> {
+    let DeleteArguments {
+        application: name,
+        service,
+        yes,
+        no_backup,
+    } = arguments;
+    let application = connection.application(name).await?;
+    let doing = format!("delete `{service}` of `{name}`");
+    if !yes {
+        let workspace = &application.workspace;
+        let happens = format!(
+            "All data of `{service}` of `{name}` in workspace `{workspace}` will be deleted. Only its last backup is kept, for a week."
+        );
+        let flag = if *no_backup { " --no-backup" } else { "" };
+        let sure = without_asking(&format!("service delete {name} {service}{flag}"), workspace);
+        confirm::ask(&happens, service.as_str(), &doing, &sure)?;
+    }
+    let mut services = application.services.iter();
+    let view = services.find(|one| one.name == *service && !one.is_used);
+    // The pacemaker would make the backup too, but a large one takes longer than a request may.
+    let has_backup = !no_backup && view.is_some_and(has_final_backup) && {
+        let made = make_temporary(
+            connection,
+            application.id,
+            service,
+            BackupOccasion::Deletion,
+        );
+        match made.await {
+            Err(error) if error.code == code::FAILED => {
+                return Err(
+                    error.next("nothing was deleted; to delete it anyway, add `--no-backup`")
+                );
+            }
+            // It cannot have backups, or the pacemakers are of an earlier release.
+            made => made.is_ok(),
+        }
+    };
+    let endpoint = if *no_backup || has_backup {
+        &REMOVE_WITHOUT_BACKUP
+    } else {
+        &REMOVE
+    };
+    let names = (application.id, service.clone());
+    connection.change(endpoint, names, &(), &doing).await?;
+    connection.output.result(&json!({}), |_| {
+        let kept = has_backup.then(|| {
+            format!(" A final backup is kept for a week: add `{service}` again, and restore the backup that `pm service show {} {service}` then lists.", typed_application(&application))
+        });
+        format!("Deleting `{service}` of `{name}`.{}", kept.unwrap_or_default())
+    })
+}
+
+/// True for a service that is backed up before it is deleted.
+pub(crate) fn has_final_backup(service: &ServiceView) -> bool {
+    let kind = service.kind.as_ref().map(PluginName::as_str);
+    let has_data = kind.is_some_and(|kind| kind == FILESYSTEM || database(kind).is_some());
+    has_data && service.of.is_none() && service.missing.is_none()
+}
+
+pub(super) async fn rotate(
+    connection: &Connection,
+    target: &ServiceTarget,
+) -> Result<(), CommandError> {
+    let name = &target.application;
+    let doing = format!("change the password of a service of `{name}`");
+    let (application, service) = find(connection, target, &doing).await?;
+    let names = (application.id, service.name);
+    let started = connection.change(&ROTATE, names, &(), &doing).await?;
+    finish(connection, &started, &doing, false).await
+}

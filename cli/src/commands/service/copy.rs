@@ -1,0 +1,115 @@
+//! Copies next to the live data: `pm service restore --into` makes one, `pm service shell` opens it, and `--swap` makes
+//! it live.
+
+use common::api::applications::{ApplicationView, ServiceView};
+use common::api::services::{BackupView, CopyView, RestoreRequest};
+use common::id::ServiceName;
+use serde_json::json;
+use service_tools::ClientTask;
+
+use super::restore::{RestoreTarget, Service, order};
+use super::{ServiceTarget, enter, enter_with};
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+use crate::terminal::suggestion::typed_application;
+
+/// Restores a backup as a copy.
+pub(super) async fn make(
+    connection: &Connection,
+    (application, service): &Service,
+    backup: u64,
+    name: &ServiceName,
+) -> Result<(), CommandError> {
+    let doing = format!(
+        "restore a backup of `{}` as the copy `{name}`",
+        service.name
+    );
+    let request = RestoreRequest {
+        backup: Some(backup),
+        copy: Some(name.clone()),
+        ..RestoreRequest::default()
+    };
+    order(
+        connection,
+        RestoreTarget {
+            application,
+            service: &service.name,
+        },
+        &request,
+        &doing,
+    )
+    .await?;
+    let typed = typed_application(application);
+    connection.output.result(&json!({ "backup": backup, "copy": name }), |_| {
+        format!(
+            "Restored backup {backup} of `{}` as the copy `{name}`, which is kept for a week. The live data has not changed.\n\
+             `pm service shell {typed} {name}` opens the copy, and `pm service restore {typed} --swap {name}` makes it live.",
+            service.name
+        )
+    })
+}
+
+/// The copy with this name, or the only one, and its service.
+pub(super) async fn find(
+    connection: &Connection,
+    target: &ServiceTarget,
+    name: Option<&ServiceName>,
+    doing: &str,
+) -> Result<(Service, BackupView), CommandError> {
+    let application = connection.application(&target.application).await?;
+    let mut all = copies(&application);
+    all.retain(|(service, ..)| {
+        target
+            .service
+            .as_ref()
+            .is_none_or(|name| service.name == *name)
+    });
+    let mut meant = all
+        .iter()
+        .filter(|(.., copy)| name.is_none_or(|name| copy.name == *name));
+    if let (Some((service, backup, _)), None) = (meant.next(), meant.next()) {
+        return Ok(((application.clone(), (*service).clone()), (*backup).clone()));
+    }
+    let names: Vec<&str> = all.iter().map(|(.., copy)| copy.name.as_str()).collect();
+    let why = if names.is_empty() {
+        "it has no copy: `pm service restore --into NAME` makes one".to_owned()
+    } else {
+        format!(
+            "`--swap` needs the name of a copy: choose one of {}",
+            names.join(", ")
+        )
+    };
+    Err(CommandError::new(code::FAILED, doing, why))
+}
+
+/// Opens the shell of a service, or of a copy.
+pub(super) async fn shell(
+    connection: &Connection,
+    target: &ServiceTarget,
+) -> Result<(), CommandError> {
+    let application = connection.application(&target.application).await?;
+    let is_named = |name: &ServiceName| target.service.as_ref() == Some(name);
+    let is_service = application
+        .services
+        .iter()
+        .any(|service| is_named(&service.name));
+    let mut all = copies(&application).into_iter();
+    let Some((service, _, copy)) = all.find(|(.., copy)| !is_service && is_named(&copy.name))
+    else {
+        return enter(connection, target, ClientTask::Shell).await;
+    };
+    let target = ServiceTarget {
+        application: target.application.clone(),
+        service: Some(service.name.clone()),
+    };
+    let options = ["--with", &copy.order.to_string()];
+    enter_with(connection, &target, ClientTask::Shell, &options).await
+}
+
+fn copies(application: &ApplicationView) -> Vec<(&ServiceView, &BackupView, &CopyView)> {
+    let all = application.services.iter().flat_map(|service| {
+        let backups = service.backups.iter();
+        backups.filter_map(move |backup| Some((service, backup, backup.copy.as_ref()?)))
+    });
+    all.collect()
+}

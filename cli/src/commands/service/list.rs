@@ -1,0 +1,285 @@
+//! `pm service list` and `show`.
+
+use std::collections::BTreeMap;
+
+use agent::now;
+use common::api::applications::ServiceView;
+use common::api::recovery::ArchiveView;
+use common::api::services::{OrderView, SIZES};
+use common::api::standby::{ACTIVITY, DatabaseActivity};
+use common::api::{ApplicationView, NoQuery};
+use common::id::{ApplicationName, ServiceName};
+use common::size::ByteSize;
+use futures_util::future::join_all;
+use host::printable;
+use serde::Serialize;
+
+use super::{ServiceTarget, find, recover};
+use crate::connection::Connection;
+use crate::error::CommandError;
+use crate::terminal::output::{ago, table, until};
+use crate::terminal::suggestion::{typed_application, typed_in};
+
+/// How much each service has, where its server says so.
+type Sizes = BTreeMap<ServiceName, u64>;
+
+pub(super) async fn run(
+    connection: &Connection,
+    name: Option<&ApplicationName>,
+) -> Result<(), CommandError> {
+    let name = name.map(ApplicationName::as_str);
+    let asked = connection
+        .client
+        .applications(Some(&connection.workspace), name)
+        .await;
+    let mut applications = asked.map_err(connection.failed("list the services"))?;
+    // Servers that the platform runs for other services are shown with those.
+    let servers = applications
+        .iter()
+        .flat_map(|application| &application.services);
+    let servers = servers.filter_map(|service| service.server.as_ref());
+    let servers: Vec<String> = servers.map(ToString::to_string).collect();
+    applications.retain(|application| {
+        !application.services.is_empty() && !servers.contains(&application.name)
+    });
+    let sizes = applications
+        .iter()
+        .map(|application| sizes(connection, application));
+    let sizes = join_all(sizes).await;
+    connection.output.result(&applications, |applications| {
+        if applications.is_empty() {
+            return "There are no services; manifests ask for them under `services`.".to_owned();
+        }
+        let all = applications.iter().zip(&sizes);
+        let rows = all.flat_map(|(application, sizes)| {
+            let services = application.services.iter();
+            services.map(|service| row(application, service, sizes))
+        });
+        let header = [
+            "APPLICATION",
+            "SERVICE",
+            "PLUGIN",
+            "SIZE",
+            "LAST BACKUP",
+            "USED",
+        ];
+        table(&header, rows)
+    })
+}
+
+async fn sizes(connection: &Connection, application: &ApplicationView) -> Sizes {
+    let asked = connection.client.get(&SIZES, application.id, &NoQuery {});
+    // Kept files are only an addition: pacemakers of an older release have none.
+    let sizes = asked.await.unwrap_or_default().into_iter();
+    sizes
+        .filter_map(|size| Some((size.name, size.bytes?)))
+        .collect()
+}
+
+fn row(application: &ApplicationView, service: &ServiceView, sizes: &Sizes) -> Vec<String> {
+    let size = sizes
+        .get(&service.name)
+        .map_or_else(String::new, |size| ByteSize(*size).to_string());
+    let mut backups = service.backups.iter();
+    let last = backups.find(|backup| backup.expires.is_none());
+    let has_failed = service
+        .ended
+        .as_ref()
+        .is_some_and(|ended| ended.failure.is_some());
+    let backup = match last.map(|backup| ago(backup.at)) {
+        _ if service.under_way == Some(OrderView::BackUp) => "in progress".to_owned(),
+        Some(backup) if has_failed => format!("{backup}, failed since"),
+        Some(backup) => backup,
+        None if has_failed => "failed".to_owned(),
+        None => String::new(),
+    };
+    let used = match service.is_used {
+        true => "yes",
+        false => "no; kept until `pm service delete`",
+    };
+    vec![
+        application.name.clone(),
+        service.name.to_string(),
+        match &service.of {
+            Some(other) => format!("of {other}"),
+            None => service.plugin.to_string(),
+        },
+        size,
+        backup,
+        used.to_owned(),
+    ]
+}
+
+/// A service, as JSON for programs.
+#[derive(Serialize)]
+struct ServiceOutput {
+    #[serde(flatten)]
+    service: ServiceView,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    archive: Option<ArchiveView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    activity: Option<DatabaseActivity>,
+}
+
+pub(super) async fn show(
+    connection: &Connection,
+    target: &ServiceTarget,
+) -> Result<(), CommandError> {
+    let doing = format!("show a service of `{}`", target.application);
+    let (application, service) = find(connection, target, &doing).await?;
+    let bytes = sizes(connection, &application).await.remove(&service.name);
+    let archive = recover::archive(connection, &application, &service).await;
+    let names = (application.id, service.name.clone());
+    // Only PostgreSQL reports this, only to developers, and only while it runs.
+    let activity = connection
+        .client
+        .get(&ACTIVITY, names, &NoQuery {})
+        .await
+        .ok();
+    let shown = ServiceOutput {
+        service,
+        bytes,
+        archive,
+        activity,
+    };
+    connection
+        .output
+        .result(&shown, |shown| in_words(&application, shown))
+}
+
+fn in_words(application: &ApplicationView, shown: &ServiceOutput) -> String {
+    let ServiceOutput {
+        service,
+        bytes: size,
+        archive,
+        activity,
+    } = shown;
+    let mut lines = vec![format!(
+        "{} of {}: {}",
+        service.name, application.name, service.plugin
+    )];
+    lines.extend(server_lines(application, service));
+    if let Some(size) = size {
+        lines.push(format!("size     {}", ByteSize(*size)));
+    }
+    lines.extend(activity.iter().flat_map(activity_lines));
+    lines.push(match service.plan {
+        Some(plan) => format!(
+            "backups  every {}h, the last {} are kept",
+            plan.hours, plan.keep
+        ),
+        None => "backups  not scheduled".to_owned(),
+    });
+    for test in &service.tests {
+        lines.push(format!("tested   {}", test.in_words(now())));
+    }
+    lines.extend(archive.iter().flat_map(recover::in_lines));
+    let ended = service.ended.as_ref();
+    if let Some(failure) = ended.and_then(|ended| Some((ended.at, ended.failure.as_ref()?))) {
+        lines.push(format!("failed   {}: {}", ago(failure.0), failure.1));
+    }
+    if service.backups.is_empty() {
+        lines.push(format!(
+            "There are no backups yet; `pm service backup {} {}` makes one.",
+            typed_application(application),
+            service.name
+        ));
+        return lines.join("\n");
+    }
+    let rows = service.backups.iter().map(|backup| {
+        vec![
+            backup.number.to_string(),
+            ago(backup.at),
+            ByteSize(backup.size).to_string(),
+            backup.origin(),
+            backup.expires.map(until).unwrap_or_default(),
+        ]
+    });
+    format!(
+        "{}\n{}",
+        lines.join("\n"),
+        table(&["BACKUP", "MADE", "SIZE", "ORIGIN", "EXPIRES"], rows)
+    )
+}
+
+fn server_lines(application: &ApplicationView, service: &ServiceView) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some(server) = &service.server {
+        let typed = typed_in(server.as_str(), &application.workspace);
+        lines.push(format!(
+            "server   {server}, which the cluster runs (`pm logs {typed}`)"
+        ));
+    }
+    if let Some(standby) = &service.standby {
+        lines.push(format!("standby  {}", standby.summary));
+        lines.extend(
+            standby
+                .trouble
+                .iter()
+                .map(|why| format!("problem  {}", printable(why))),
+        );
+    }
+    for copy in service.best_copies() {
+        let age = copy
+            .at
+            .map(|at| format!(" of {}", ago(at)))
+            .unwrap_or_default();
+        lines.push(format!(
+            "copy     {}{age}, {}",
+            copy.name(),
+            copy.describe()
+        ));
+    }
+    lines.extend(service.risk.iter().map(|risk| format!("risk     {risk}")));
+    lines.extend(
+        service
+            .missing
+            .iter()
+            .map(|reason| format!("missing  {reason}")),
+    );
+    lines.extend(
+        service
+            .job
+            .map(|job| format!("job      {job} is working on it: `pm job follow {job}`")),
+    );
+    let consistency = service
+        .backups
+        .first()
+        .and_then(|backup| Some((backup.number, backup.consistency.as_ref()?)));
+    lines.extend(
+        consistency.map(|(number, one)| {
+            format!("files    Backup {number}: {}", printable(&one.describe()))
+        }),
+    );
+    if let Some(upgrade) = &service.upgraded {
+        lines.push(format!("version  {}", super::upgrade::in_words(upgrade)));
+    }
+    lines
+}
+
+fn activity_lines(activity: &DatabaseActivity) -> Vec<String> {
+    let mut lines = vec![format!(
+        "clients  {} of {} connections",
+        activity.connections, activity.connections_max
+    )];
+    lines.extend(
+        activity
+            .lag_bytes
+            .map(|lag| format!("lag      the standby has {} left to apply", ByteSize(lag))),
+    );
+    for session in &activity.slow {
+        let label = if session.blocked_by.is_empty() {
+            "slow"
+        } else {
+            "locked"
+        };
+        lines.push(format!(
+            "{label:8} {}: {}",
+            session.in_words(),
+            printable(&session.query)
+        ));
+    }
+    lines
+}

@@ -1,0 +1,65 @@
+//! `pm service move`: moves a service to another node.
+
+use clap::Args;
+use common::api::services::{MOVE, MoveRequest};
+use serde_json::json;
+
+use super::backup::{ServiceRef, follow, show_job};
+use super::{ServiceTarget, find};
+use crate::connection::Connection;
+use crate::error::CommandError;
+use crate::terminal::confirm;
+use crate::terminal::suggestion::without_asking;
+use crate::terminal::value::{self, NodeArgument};
+
+/// Arguments of `pm service move`.
+#[derive(Debug, Args)]
+pub(crate) struct MoveArguments {
+    #[command(flatten)]
+    target: ServiceTarget,
+    /// The node's number or name, as in `pm node list`.
+    #[arg(long, value_name = "NODE", value_parser = value::node)]
+    to: NodeArgument,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    yes: bool,
+}
+
+/// Moves a service to another node, after confirmation.
+pub(super) async fn run(
+    connection: &Connection,
+    arguments: &MoveArguments,
+) -> Result<(), CommandError> {
+    let MoveArguments { target, to, yes } = arguments;
+    let to = connection.node(to).await?;
+    let doing = format!("move a service of `{}` to node {to}", target.application);
+    let (application, service) = find(connection, target, &doing).await?;
+    let name = &service.name;
+    // The cluster explains that a shared directory needs no move. A switchover is too short to ask about.
+    if !yes && !service.is_shared_directory() && service.standby.is_none() {
+        let what = match &service.server {
+            Some(server) => format!("`{server}`, the server of `{name}`,"),
+            None => format!("`{}`, with all its directories,", application.name),
+        };
+        let happens = format!(
+            "{what} is copied to node {to} while it runs. Then it is down for some seconds, while the last changes follow."
+        );
+        let command = format!("service move {} {name} --to {to}", application.name);
+        let sure = without_asking(&command, &application.workspace);
+        confirm::ask(&happens, name.as_str(), &doing, &sure)?;
+    }
+    let names = (application.id, name.clone());
+    let body = MoveRequest { node: to };
+    let accepted = connection.change(&MOVE, names, &body, &doing).await?;
+    show_job(connection, accepted.job, &doing).await?;
+    follow(
+        connection,
+        ServiceRef::new(application.id, name),
+        accepted,
+        &doing,
+    )
+    .await?;
+    connection.output.result(&json!({ "node": to }), |_| {
+        format!("Moved `{name}` to node {to}.")
+    })
+}

@@ -1,0 +1,192 @@
+//! Point-in-time recovery: turns the time of `pm service restore --to` into a backup.
+
+use std::time::Duration;
+
+use common::api::NoQuery;
+use common::api::applications::{ApplicationView, ServiceView};
+use common::api::recovery::{ARCHIVE, ArchiveView, RECOVER, RecoverRequest, RecoveryWindow};
+use common::manifest::service::POSTGRES;
+use common::size::ByteSize;
+use common::time::Timestamp;
+use jiff::Zoned;
+use jiff::civil::{DateTime, Time};
+use tokio::time::Instant;
+
+use super::backup::show_job;
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+use crate::terminal::output::{ago, local};
+
+/// The word for the latest time that can be recovered.
+const LATEST: &str = "latest";
+/// The time between two requests for the state of a recovery.
+const ASK_INTERVAL: Duration = Duration::from_millis(300);
+
+/// Makes a backup of the data that a service had at a time, and returns its number.
+pub(super) async fn run(
+    connection: &Connection,
+    (application, service): &(ApplicationView, ServiceView),
+    typed: &str,
+) -> Result<u64, CommandError> {
+    let doing = format!("recover a service of `{}`", application.name);
+    let failed = |why: String| CommandError::new(code::FAILED, &doing, why);
+    let names = (application.id, service.name.clone());
+    let look = async || connection.get(&ARCHIVE, names.clone(), &doing).await;
+    let archive = look().await?;
+    let Some(last) = archive.windows.last() else {
+        let error = failed(archive.unavailable.unwrap_or_default());
+        return Err(error.next("restore a backup instead, without `--to`"));
+    };
+    let to = match typed {
+        LATEST => archive.latest.unwrap_or(last.until),
+        _ => parse(typed, &Zoned::now())
+            .map_err(|why| CommandError::new(code::USAGE, &doing, why))?,
+    };
+    if !archive.windows.iter().any(|window| window.contains(to)) {
+        let error = failed(format!("its archive does not contain {}", local(to)));
+        return Err(error.next(format!("choose a time {}", in_words(&archive.windows))));
+    }
+    let request = RecoverRequest { to };
+    connection
+        .change(&RECOVER, names.clone(), &request, &doing)
+        .await?;
+    let progress = &connection.progress;
+    progress.line(&format!(
+        "Recovering `{}` as it was at {} ({}).",
+        service.name,
+        local(to),
+        ago(to)
+    ));
+    show_job(connection, look().await?.job, &doing).await?;
+    loop {
+        let recovery = look().await?.recovery.filter(|recovery| recovery.to == to);
+        let why = "another recovery has started since: `pm service show` lists the backups";
+        let recovery = recovery.ok_or_else(|| failed(why.to_owned()))?;
+        if let Some(why) = recovery.failure {
+            progress.clear();
+            return Err(failed(why));
+        }
+        if let Some(number) = recovery.backup {
+            progress.clear();
+            progress.line(&format!(
+                "The recovered data is backup {number}, which is kept for a week."
+            ));
+            return Ok(number);
+        }
+        tokio::time::sleep_until(Instant::now() + ASK_INTERVAL).await;
+    }
+}
+
+/// The archive of a PostgreSQL service. Pacemakers of an older release have none.
+pub(super) async fn archive(
+    connection: &Connection,
+    application: &ApplicationView,
+    service: &ServiceView,
+) -> Option<ArchiveView> {
+    service
+        .kind
+        .as_ref()
+        .filter(|kind| kind.as_str() == POSTGRES)?;
+    let names = (application.id, service.name.clone());
+    connection
+        .client
+        .get(&ARCHIVE, names, &NoQuery {})
+        .await
+        .ok()
+}
+
+/// The lines about an archive in `pm service show`.
+pub(super) fn in_lines(archive: &ArchiveView) -> Vec<String> {
+    let state = archive.unavailable.clone().unwrap_or_else(|| {
+        let (size, windows) = (ByteSize(archive.bytes), in_words(&archive.windows));
+        format!("{size}; `restore --to` takes any time {windows}")
+    });
+    let failure = archive
+        .failure
+        .iter()
+        .map(|why| format!("archiving fails: {why}"));
+    let neighbors = archive.windows.iter().zip(archive.windows.iter().skip(1));
+    let holes = neighbors.map(|(before, after)| {
+        format!(
+            "a hole from {} to {}",
+            local(before.until),
+            local(after.from)
+        )
+    });
+    let lines = [state].into_iter().chain(holes).chain(failure);
+    lines.map(|line| format!("archive  {line}")).collect()
+}
+
+fn in_words(windows: &[RecoveryWindow]) -> String {
+    let words = windows.iter().map(|window| {
+        // Rounded up, so that the printed time can be recovered.
+        let from = local(Timestamp(window.from.0.next_multiple_of(1000)));
+        if window.is_open {
+            return format!("since {from}");
+        }
+        if window.until.0 < window.from.0.next_multiple_of(1000) {
+            return format!("at {}", window.until);
+        }
+        format!("from {from} to {}", local(window.until))
+    });
+    words.collect::<Vec<_>>().join(", or ")
+}
+
+/// Reads a past time. Without an offset, it is in the time zone of `now`, and without a date, it is today.
+fn parse(typed: &str, now: &Zoned) -> Result<Timestamp, String> {
+    let exact = match typed.parse::<jiff::Timestamp>() {
+        Ok(exact) => exact,
+        Err(_) => {
+            let today = |_| {
+                typed
+                    .parse::<Time>()
+                    .map(|time| now.date().to_datetime(time))
+            };
+            let civil = typed.parse::<DateTime>().or_else(today).ok();
+            // Without this, `14` would be a time, and a date would be its midnight.
+            let civil = civil.filter(|_| typed.contains(':')).ok_or_else(|| {
+                format!("`{typed}` is not a time: write `14:05`, `2026-12-25 14:05:30`, `2026-12-25T13:05:30Z` or `{LATEST}`")
+            })?;
+            let exact = now.time_zone().to_ambiguous_timestamp(civil).unambiguous();
+            exact.map_err(|_| {
+                format!("the clocks were changed around `{typed}`: add the date and the offset, as in `2026-10-25 02:30+02:00`")
+            })?
+        }
+    };
+    let time = Timestamp(u64::try_from(exact.as_millisecond()).unwrap_or_default());
+    if exact > now.timestamp() {
+        return Err(format!(
+            "{} is in the future: for an earlier day, add its date",
+            local(time)
+        ));
+    }
+    Ok(time)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_local_and_today_unless_they_say_otherwise() {
+        let now: Zoned = "2026-12-25T15:00[Europe/Berlin]".parse().unwrap();
+        let read = |typed: &str| parse(typed, &now).map(|time| time.to_string());
+
+        for (typed, expected) in [
+            ("14:05", "2026-12-25T13:05:00Z"),
+            ("2026-07-01 14:05:30", "2026-07-01T12:05:30Z"),
+            ("2026-12-25 14:05:30+03:00", "2026-12-25T11:05:30Z"),
+            ("2026-12-25T13:05:30.25Z", "2026-12-25T13:05:30.25Z"),
+        ] {
+            assert_eq!(read(typed).as_deref(), Ok(expected));
+        }
+        for (typed, expected) in [
+            ("15:01", "is in the future"),
+            ("14", "is not a time"),
+            ("2026-12-24", "is not a time"),
+            ("2026-10-25 02:30", "the clocks were changed"),
+        ] {
+            assert!(read(typed).unwrap_err().contains(expected), "{typed}");
+        }
+    }
+}

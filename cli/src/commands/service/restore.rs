@@ -1,0 +1,358 @@
+//! `pm service restore`: replaces a service's data with a backup, and keeps the old data for a week.
+//!
+//! This file chooses the backup and where it goes. See `copy` for `--into` and `--swap`, `upload` for `--file`,
+//! `recover` for `--to`, and `empty` for `--empty`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use common::api::applications::{ApplicationView, RESTART, ServiceView};
+use common::api::data_copies::DataCopy;
+use common::api::services::{BackupView, Origin, RESTORE, RestoreRequest, RestoredData};
+use common::id::ServiceName;
+use common::manifest::service::FILESYSTEM;
+use serde_json::json;
+
+use super::backup::{ServiceRef, follow, show_job, wait_for_backup};
+use super::{ServiceTarget, choose, copy, find, recover, upload};
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+use crate::terminal::confirm;
+use crate::terminal::output::{ago, local};
+use crate::terminal::suggestion::{typed_application, without_asking};
+
+/// Arguments of `pm service restore`.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+  pm service restore shop --backup 3               replaces the data with backup 3
+  pm service restore shop --backup 3 --into check  restores it as the copy `check` next to the live data
+  pm service restore shop --to 14:05 --into check  does the same with the data of that time
+  pm service shell shop check                      opens that copy
+  pm service restore shop --swap check             makes it live
+  pm service restore shop --file 3.gz              replaces the data with a downloaded backup")]
+pub(crate) struct RestoreArguments {
+    #[command(flatten)]
+    pub(super) target: ServiceTarget,
+    /// The number of the backup, as in `pm service show` [default: the latest, or the newest copy of lost data].
+    #[arg(long, value_name = "NUMBER")]
+    backup: Option<u64>,
+    /// Restore a file that `pm service backup --download` or `pm service export` has written.
+    #[arg(long, value_name = "FILE", conflicts_with = "backup")]
+    file: Option<PathBuf>,
+    /// Restore a managed PostgreSQL as it was at this time: `14:05`, `2026-12-25 14:05:30`, RFC 3339, or `latest`.
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["backup", "file", "swap", "empty"])]
+    to: Option<String>,
+    /// Restore as a copy with this name next to the live data; or, if this names an application, into that one.
+    #[arg(long, value_name = "NAME")]
+    into: Option<ServiceName>,
+    /// Replace the live data with a copy; its name may be omitted if there is only one.
+    #[arg(long, value_name = "COPY", num_args = 0..=1, conflicts_with_all = ["backup", "file"])]
+    swap: Option<Option<ServiceName>>,
+    /// Restore a set that `pm service backup --all` has made: the last complete one, or with `--all=3`, set 3.
+    #[arg(long, value_name = "SET", num_args = 0..=1, require_equals = true, conflicts_with_all = ["service", "backup", "file", "to", "into", "swap", "empty"])]
+    all: Option<Option<u64>>,
+    /// Start without data, if the data was lost with its machine.
+    #[arg(long, conflicts_with_all = ["backup", "file", "into", "swap"])]
+    pub(super) empty: bool,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    pub(super) yes: bool,
+}
+
+/// A service with its application.
+pub(super) type Service = (ApplicationView, ServiceView);
+
+pub(super) async fn run(
+    connection: &Connection,
+    arguments: &RestoreArguments,
+) -> Result<(), CommandError> {
+    let doing = format!("restore a service of `{}`", arguments.target.application);
+    let RestoreArguments {
+        target,
+        backup,
+        file,
+        to,
+        into,
+        swap,
+        all,
+        ..
+    } = arguments;
+    if let Some(set) = all {
+        return super::sets::restore(connection, arguments, *set).await;
+    }
+    if backup.is_none() && file.is_none() && to.is_none() && into.is_none() && swap.is_none() {
+        let service = find(connection, target, &doing).await?;
+        if service.1.missing.is_some() {
+            return recover_lost(connection, arguments, &service).await;
+        }
+    }
+    let (source, backup) = choose_backup(connection, arguments, &doing).await?;
+    let into = arguments.into.as_ref().filter(|_| arguments.swap.is_none());
+    let target = match into {
+        None => source.clone(),
+        Some(name) => match connection.application_if_any(name.as_str()).await? {
+            Some(application) => choose(application, Some(&source.1.name), &doing)?,
+            None => return copy::make(connection, &source, backup.number, name).await,
+        },
+    };
+    if !arguments.yes {
+        let (name, application) = (&target.1.name, &target.0.name);
+        let happens = format!(
+            "Backup {} of `{}` ({}, {}) will replace the current data of `{name}` of `{application}`.",
+            backup.number,
+            source.0.name,
+            backup.origin(),
+            ago(backup.at)
+        );
+        let into = into.map(|into| format!(" --into {into}"));
+        let command = format!(
+            "service restore {} {name} --backup {}{}",
+            source.0.name,
+            backup.number,
+            into.unwrap_or_default()
+        );
+        let sure = without_asking(&command, &source.0.workspace);
+        confirm::ask(&happens, name.as_str(), &doing, &sure)?;
+    }
+    let restored = match &backup.copy {
+        Some(copy) => format!("Swapped the copy `{}`", copy.name),
+        None => format!("Restored backup {}", backup.number),
+    };
+    replace(
+        connection,
+        &target,
+        BackupRef {
+            source: &source,
+            backup: backup.number,
+        },
+        &restored,
+    )
+    .await
+}
+
+/// Restores lost data from the source that the cluster chooses.
+async fn recover_lost(
+    connection: &Connection,
+    arguments: &RestoreArguments,
+    (application, service): &Service,
+) -> Result<(), CommandError> {
+    let (name, action) = (
+        &service.name,
+        format!("restore a service of `{}`", application.name),
+    );
+    if !arguments.yes {
+        let source = service
+            .sources()
+            .next()
+            .map_or_else(|| "its last backup".to_owned(), DataCopy::dated_name);
+        let happens = format!(
+            "The lost data of `{name}` of `{}` will be replaced with {source}.",
+            application.name
+        );
+        let sure = without_asking(
+            &format!("service restore {} {name}", application.name),
+            &application.workspace,
+        );
+        confirm::ask(&happens, name.as_str(), &action, &sure)?;
+    }
+    let after = order(
+        connection,
+        RestoreTarget {
+            application,
+            service: name,
+        },
+        &RestoreRequest::default(),
+        &action,
+    )
+    .await?;
+    let source = restored(&after);
+    let backup = source.map_or_else(
+        || service.backups.first().map(|one| one.number),
+        |one| one.backup,
+    );
+    let result =
+        json!({ "backup": backup, "replaced": replaced(&after), "at": source.map(|one| one.at) });
+    connection
+        .output
+        .result(&result, |_| describe_restore(application, &after))
+}
+
+/// The source of the restore that has just ended. Clusters of protocol version 3 do not report it.
+fn restored(service: &ServiceView) -> Option<RestoredData> {
+    service.ended.as_ref()?.restored
+}
+
+fn describe_time(service: &ServiceView) -> String {
+    restored(service)
+        .map(|source| {
+            format!(
+                " The data is from {} ({}).",
+                local(source.at),
+                ago(source.at)
+            )
+        })
+        .unwrap_or_default()
+}
+
+/// The message about a restore whose source the cluster has chosen.
+pub(crate) fn describe_restore(application: &ApplicationView, service: &ServiceView) -> String {
+    let source = match restored(service).map(|source| source.backup) {
+        Some(Some(number)) => format!("backup {number}"),
+        Some(None) => "the archive".to_owned(),
+        None => "the last backup".to_owned(),
+    };
+    format!(
+        "Restored {source} into `{}` of `{}`.{}",
+        service.name,
+        application.name,
+        describe_time(service)
+    )
+}
+
+/// The service, and the backup that the arguments name.
+async fn choose_backup(
+    connection: &Connection,
+    arguments: &RestoreArguments,
+    doing: &str,
+) -> Result<(Service, BackupView), CommandError> {
+    let target = &arguments.target;
+    if let Some(name) = &arguments.swap {
+        let name = name.as_ref().or(arguments.into.as_ref());
+        return copy::find(connection, target, name, doing).await;
+    }
+    let mut service = find(connection, target, doing).await?;
+    let mut wanted = arguments.backup;
+    if let Some(file) = &arguments.file {
+        wanted = Some(upload::upload(connection, &service, file).await?);
+        service = find(connection, target, doing).await?;
+    }
+    if let Some(time) = &arguments.to {
+        wanted = Some(recover::run(connection, &service, time).await?);
+        service = find(connection, target, doing).await?;
+    }
+    let mut backups = service.1.backups.iter();
+    match backups
+        .find(|backup| wanted.is_none_or(|wanted| backup.number == wanted))
+        .cloned()
+    {
+        Some(backup) => Ok((service, backup)),
+        None => {
+            let (typed, name) = (typed_application(&service.0), &service.1.name);
+            let next = format!("`pm service show {typed} {name}` lists them");
+            Err(CommandError::new(code::FAILED, doing, "there is no such backup").next(next))
+        }
+    }
+}
+
+/// A backup of a service.
+#[derive(Clone, Copy)]
+pub(super) struct BackupRef<'a> {
+    pub(super) source: &'a Service,
+    pub(super) backup: u64,
+}
+
+/// Replaces the data of a service with a backup, which may be that of another one. `done` begins the message.
+pub(super) async fn replace(
+    connection: &Connection,
+    (application, service): &Service,
+    BackupRef {
+        source: (source, of),
+        backup,
+    }: BackupRef<'_>,
+    done: &str,
+) -> Result<(), CommandError> {
+    let name = &service.name;
+    let doing = format!("restore a service of `{}`", application.name);
+    let origin = Origin {
+        application: source.id,
+        service: of.name.clone(),
+    };
+    let request = RestoreRequest {
+        backup: Some(backup),
+        of: (source.id != application.id || of.name != *name).then_some(origin),
+        ..RestoreRequest::default()
+    };
+    let after = order(
+        connection,
+        RestoreTarget {
+            application,
+            service: name,
+        },
+        &request,
+        &doing,
+    )
+    .await?;
+
+    let replaced = replaced(&after).filter(|number| Some(*number) != replaced(service));
+    let result =
+        json!({ "backup": backup, "replaced": replaced, "at": restored(&after).map(|one| one.at) });
+    connection.output.result(&result, |_| {
+        let typed = typed_application(application);
+        let undo = replaced.map(|number| {
+            format!(" The replaced data is kept for a week: `pm service restore {typed} {name} --backup {number}` restores it.")
+        });
+        format!("{done} into `{name}` of `{}`.{}{}", application.name, describe_time(&after), undo.unwrap_or_default())
+    })
+}
+
+/// The service whose data is replaced.
+#[derive(Clone, Copy)]
+pub(crate) struct RestoreTarget<'a> {
+    pub(crate) application: &'a ApplicationView,
+    pub(crate) service: &'a ServiceName,
+}
+
+/// Orders a restore, and returns the service when that is done.
+pub(crate) async fn order(
+    connection: &Connection,
+    RestoreTarget {
+        application,
+        service,
+    }: RestoreTarget<'_>,
+    request: &RestoreRequest,
+    doing: &str,
+) -> Result<ServiceView, CommandError> {
+    wait_for_backup(connection, ServiceRef::new(application.id, service), doing).await?;
+    let names = (application.id, service.clone());
+    let accepted = connection.change(&RESTORE, names, request, doing).await?;
+    let job = accepted.job;
+    show_job(connection, job, doing).await?;
+    let after = follow(
+        connection,
+        ServiceRef::new(application.id, service),
+        accepted,
+        doing,
+    )
+    .await?;
+    let has_new_files = after.is_used
+        && request.copy.is_none()
+        && after.kind.as_ref().unwrap_or(&after.plugin).as_str() == FILESYSTEM;
+    if has_new_files && job.is_none() && restored(&after).is_none() {
+        restart(connection, application).await?;
+    }
+    Ok(after)
+}
+
+/// Restarts an application, because processes with an old file open would keep writing to that. From protocol version 4
+/// on, the cluster does this itself.
+async fn restart(
+    connection: &Connection,
+    application: &ApplicationView,
+) -> Result<(), CommandError> {
+    let doing = format!("restart `{}` after the restore", application.name);
+    let started = connection
+        .change(&RESTART, application.id, &(), &doing)
+        .await?;
+    crate::connection::follow::follow(connection, started.job, &doing)
+        .await
+        .map(|_| ())
+}
+
+/// The number of the most recently replaced data.
+fn replaced(service: &ServiceView) -> Option<u64> {
+    let replaced = service
+        .backups
+        .iter()
+        .find(|backup| backup.is_replaced_data());
+    replaced.map(|backup| backup.number)
+}

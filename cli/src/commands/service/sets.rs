@@ -1,0 +1,160 @@
+//! `pm service backup --all` and `restore --all`: all databases and directories of an application together.
+
+use common::api::ApplicationView;
+use common::api::applications::ServiceView;
+use common::api::backups::{BACK_UP_SET, RESTORE_SET, RestoreSetRequest, SetAccepted, SetRequest};
+use common::id::ApplicationName;
+use futures_util::future::{join_all, try_join_all};
+
+use super::backup::{ServiceRef, describe_newest, follow, show_job, wait_for_backup};
+use super::restore::{RestoreArguments, describe_restore};
+use crate::connection::{Connection, idempotency_key};
+use crate::error::CommandError;
+use crate::terminal::confirm;
+use crate::terminal::suggestion::{typed_application, without_asking};
+
+pub(super) async fn back_up(
+    connection: &Connection,
+    name: &ApplicationName,
+) -> Result<(), CommandError> {
+    let application = connection.application(name).await?;
+    let services = make_set(
+        connection,
+        &application,
+        SetRequest {
+            is_for_cluster: false,
+        },
+    )
+    .await?;
+    connection.output.result(&services, |services| {
+        let lines: Vec<String> = services.iter().map(describe_newest).collect();
+        let backups = services.iter().flat_map(|service| &service.backups);
+        let set = backups
+            .filter_map(|backup| Some(backup.set?.number))
+            .max()
+            .unwrap_or_default();
+        format!(
+            "{}\n`pm service restore {} --all={set}` restores them together.",
+            lines.join("\n"),
+            typed_application(&application)
+        )
+    })
+}
+
+/// Makes a set, and returns its services.
+pub(crate) async fn make_set(
+    connection: &Connection,
+    application: &ApplicationView,
+    request: SetRequest,
+) -> Result<Vec<ServiceView>, CommandError> {
+    let action = format!("back up the services of `{}`", application.name);
+    wait_for_backups(connection, application, &action).await?;
+    let accepted = connection
+        .client
+        .change(
+            &BACK_UP_SET,
+            application.id,
+            &request,
+            Some(&idempotency_key()?),
+        )
+        .await;
+    finish(
+        connection,
+        application,
+        &accepted.map_err(connection.failed(&action))?,
+        "back up",
+    )
+    .await
+}
+
+pub(super) async fn restore(
+    connection: &Connection,
+    arguments: &RestoreArguments,
+    set: Option<u64>,
+) -> Result<(), CommandError> {
+    let application = connection
+        .application(&arguments.target.application)
+        .await?;
+    let name = &application.name;
+    let action = format!("restore the services of `{name}`");
+    if !arguments.yes {
+        let source = set.map_or_else(
+            || "The last complete set".to_owned(),
+            |set| format!("Set {set}"),
+        );
+        let command = format!(
+            "service restore {name} --all{}",
+            set.map(|set| format!("={set}")).unwrap_or_default()
+        );
+        let happens = format!("{source} will replace the current databases and files of `{name}`.");
+        confirm::ask(
+            &happens,
+            name,
+            &action,
+            &without_asking(&command, &application.workspace),
+        )?;
+    }
+    wait_for_backups(connection, &application, &action).await?;
+    let accepted = connection
+        .change(
+            &RESTORE_SET,
+            application.id,
+            &RestoreSetRequest { set },
+            &action,
+        )
+        .await?;
+    try_join_all(
+        accepted
+            .orders
+            .values()
+            .map(|order| show_job(connection, order.job, &action)),
+    )
+    .await?;
+    let services = finish(connection, &application, &accepted, "restore").await?;
+    connection.output.result(&services, |services| {
+        let lines: Vec<String> = services
+            .iter()
+            .map(|service| describe_restore(&application, service))
+            .collect();
+        format!(
+            "{}\nThe replaced data is kept for a week: `pm service show` lists it.",
+            lines.join("\n")
+        )
+    })
+}
+
+async fn wait_for_backups(
+    connection: &Connection,
+    application: &ApplicationView,
+    action: &str,
+) -> Result<(), CommandError> {
+    for service in &application.services {
+        wait_for_backup(
+            connection,
+            ServiceRef::new(application.id, &service.name),
+            action,
+        )
+        .await?;
+    }
+    Ok(())
+}
+
+/// Waits for all orders, even if one fails.
+async fn finish(
+    connection: &Connection,
+    application: &ApplicationView,
+    accepted: &SetAccepted,
+    verb: &str,
+) -> Result<Vec<ServiceView>, CommandError> {
+    let endings = accepted.orders.iter().map(async |(service, order)| {
+        let action = format!("{verb} `{service}` of `{}`", application.name);
+        follow(
+            connection,
+            ServiceRef::new(application.id, service),
+            order.clone(),
+            &action,
+        )
+        .await
+    });
+    join_all(endings).await.into_iter().collect()
+}

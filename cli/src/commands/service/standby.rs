@@ -1,0 +1,141 @@
+//! `pm service standby` and `pm service force-primary`.
+
+use std::path::PathBuf;
+
+use agent::NodeSettings;
+use clap::{Args, ValueHint};
+use common::api::applications::ServiceView;
+use common::api::standby::{SET, StandbyRequest};
+use heart::runtimes::server::LeasedPrimary;
+use serde_json::json;
+
+use super::backup::{ServiceRef, wait_until};
+use super::{ServiceTarget, find};
+use crate::configuration;
+use crate::configuration::flags::ConfigurationArguments;
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+use crate::terminal::output::Output;
+use crate::terminal::{confirm, value};
+
+/// Arguments of `pm service standby`.
+#[derive(Debug, Args)]
+pub(crate) struct StandbyArguments {
+    #[command(flatten)]
+    target: ServiceTarget,
+    /// Remove the standby.
+    #[arg(long)]
+    off: bool,
+}
+
+/// Arguments of `pm service force-primary`.
+#[derive(Debug, Args)]
+pub(crate) struct ForceArguments {
+    /// The server, such as `db.shop`, or `live/db.shop` with its workspace; may be omitted if there is only one.
+    server: Option<String>,
+    #[command(flatten)]
+    configuration: ConfigurationArguments,
+    /// The data directory of this machine [default: /var/lib/paasmaker].
+    #[arg(long, env = "PM_DATA_DIR", value_name = "DIR", value_parser = value::path(), value_hint = ValueHint::DirPath)]
+    data_dir: Option<PathBuf>,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    yes: bool,
+}
+
+/// Adds a standby and waits until it is in sync, or removes it.
+pub(super) async fn run(
+    connection: &Connection,
+    arguments: &StandbyArguments,
+) -> Result<(), CommandError> {
+    let StandbyArguments { target, off } = arguments;
+    let doing = format!(
+        "{} a standby for `{}`",
+        if *off { "remove" } else { "add" },
+        target.application
+    );
+    let (application, service) = find(connection, target, &doing).await?;
+    let name = &service.name;
+    let body = StandbyRequest { wanted: !off };
+    connection
+        .change(&SET, (application.id, name.clone()), &body, &doing)
+        .await?;
+    let has_ended = |service: &ServiceView| {
+        service
+            .standby
+            .as_ref()
+            .is_none_or(|one| one.is_in_sync || one.trouble.is_some())
+    };
+    let standby = wait_until(
+        connection,
+        ServiceRef::new(application.id, name),
+        &doing,
+        has_ended,
+    )
+    .await?
+    .standby;
+    if let Some(why) = standby
+        .as_ref()
+        .filter(|one| !one.is_in_sync)
+        .and_then(|one| one.trouble.clone())
+    {
+        let next = "the cluster keeps trying, and `pm service show` has the progress";
+        return Err(CommandError::new(code::FAILED, doing, why).next(next));
+    }
+    connection
+        .output
+        .result(&json!({ "standby": standby }), |_| match &standby {
+            Some(standby) => format!("`{name}` has a standby: {}.", standby.summary),
+            None => format!("`{name}` has no standby now."),
+        })
+}
+
+/// Lets a primary on this machine serve without a lease, after confirmation.
+pub(crate) fn force(arguments: &ForceArguments, output: Output) -> Result<(), CommandError> {
+    const DOING: &str = "force a primary to serve";
+    let given = NodeSettings {
+        data_dir: arguments.data_dir.clone(),
+        ..NodeSettings::default()
+    };
+    let settings = configuration::settings(&arguments.configuration, given)?;
+    let all = LeasedPrimary::all(&configuration::data_directory(&settings).join("heart"));
+    let all = all.map_err(|error| {
+        CommandError::file(DOING, &error).next("run this as root on the primary's machine")
+    })?;
+    let full_name = |one: &LeasedPrimary| format!("{}/{}", one.workspace, one.name);
+    let is_meant = |one: &&LeasedPrimary| {
+        arguments
+            .server
+            .as_ref()
+            .is_none_or(|name| *name == one.name || *name == full_name(one))
+    };
+    let [primary] = all.iter().filter(is_meant).collect::<Vec<_>>()[..] else {
+        let why = if all.is_empty() {
+            "this machine has no primary of a database with a standby".to_owned()
+        } else {
+            format!(
+                "name one of {}",
+                all.iter().map(full_name).collect::<Vec<_>>().join(", ")
+            )
+        };
+        return Err(CommandError::new(code::FAILED, DOING, why));
+    };
+    let name = full_name(primary);
+    if !arguments.yes {
+        let happens = format!(
+            "`{name}` will accept writes without its standby. If the standby has taken over, or does so before a pacemaker reaches this machine, there will be two databases, and applications will lose the writes of this one. Make sure that the standby's machine is off."
+        );
+        confirm::ask(
+            &happens,
+            &primary.name,
+            DOING,
+            &format!("pm service force-primary {name} --yes"),
+        )?;
+    }
+    primary
+        .force()
+        .map_err(|error| CommandError::file(DOING, &error))?;
+    output.result(&json!({ "server": name }), |_| {
+        format!("`{name}` serves alone until a pacemaker reaches it.")
+    })
+}

@@ -1,0 +1,105 @@
+//! `pm cluster bucket`: chooses and shows where backups are kept.
+
+use clap::Args;
+use common::api::NoQuery;
+use common::api::buckets::{
+    BUCKET, Bucket, BucketRequest, BucketView, KEEP, UNKNOWN, UnknownBackup, UnknownBackups,
+};
+use common::size::ByteSize;
+use serde::Serialize;
+
+use crate::commands::login::Secrets;
+use crate::connection::Connection;
+use crate::error::CommandError;
+use crate::terminal::output::{ago, table};
+
+/// Arguments of `pm cluster bucket`.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+  pm cluster bucket                                            shows where backups are kept
+  pm cluster bucket s3://backups/cluster --access-key AKIA…    uses a bucket at Amazon
+  pm cluster bucket s3://backups --endpoint https://s3.example.com --access-key me
+  pm cluster bucket --here                                     uses the pacemakers again")]
+pub(crate) struct StoreArguments {
+    /// The bucket: s3://BUCKET/PREFIX.
+    #[arg(requires = "access_key")]
+    bucket: Option<String>,
+    /// The URL of the S3 server, if it is not Amazon's.
+    #[arg(long, value_name = "URL", requires = "bucket")]
+    endpoint: Option<String>,
+    /// The bucket's region.
+    #[arg(long, requires = "bucket")]
+    region: Option<String>,
+    /// The name of the key that may write to the bucket.
+    #[arg(long, value_name = "NAME", requires = "bucket")]
+    access_key: Option<String>,
+    /// Keep backups on the pacemakers.
+    #[arg(long, conflicts_with = "bucket")]
+    here: bool,
+}
+
+pub(crate) async fn run(
+    connection: &Connection,
+    arguments: &StoreArguments,
+) -> Result<(), CommandError> {
+    let client = &connection.client;
+    let doing = "choose where backups are kept";
+    let bucket = match (&arguments.bucket, &arguments.access_key) {
+        (Some(url), Some(access_key)) => Some(Bucket {
+            url: url.clone(),
+            endpoint: arguments.endpoint.clone(),
+            region: arguments.region.clone(),
+            access_key: access_key.clone(),
+            secret: Secrets::new(doing).ask(&format!("Secret key of {access_key}"))?,
+        }),
+        _ => None,
+    };
+    if arguments.here || bucket.is_some() {
+        let request = BucketRequest { bucket };
+        connection.change(&KEEP, (), &request, doing).await?;
+    }
+    let view = connection
+        .get(&BUCKET, (), "show where backups are kept")
+        .await?;
+    // Pacemakers of an older release do not list unknown backups.
+    let found = client.get(&UNKNOWN, (), &NoQuery {}).await;
+    let UnknownBackups { unknown, failures } = found.unwrap_or_default();
+    for failure in failures {
+        connection.progress.line(&failure);
+    }
+    let stored = StoreOutput { view, unknown };
+    connection.output.result(&stored, in_words)
+}
+
+/// Describes where backups are kept, and lists unknown ones.
+#[derive(Serialize)]
+struct StoreOutput {
+    #[serde(flatten)]
+    view: BucketView,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unknown: Vec<UnknownBackup>,
+}
+
+fn in_words(stored: &StoreOutput) -> String {
+    let place = match &stored.view.url {
+        Some(url) if stored.view.keeps_versions => format!(
+            "Backups are kept in {url}.\nnotice: this bucket keeps deleted objects as old versions, which are billed. Add a lifecycle rule that removes them: `NoncurrentVersionExpiration`, or at Backblaze B2, `daysFromHidingToDeleting`."
+        ),
+        Some(url) => format!("Backups are kept in {url}."),
+        None => "Pacemakers keep the backups, up to 1 GiB each.".to_owned(),
+    };
+    if stored.unknown.is_empty() {
+        return place;
+    }
+    let rows = stored.unknown.iter().map(|backup| {
+        vec![
+            ago(backup.at),
+            ByteSize(backup.size).to_string(),
+            backup.object.clone(),
+        ]
+    });
+    format!(
+        "{place}\n\nThe cluster does not know these backups in the bucket, and never deletes them.\nTo restore one, add it to its service: `pm service backup APPLICATION SERVICE --adopt OBJECT`.\n\n{}",
+        table(&["MADE", "SIZE", "OBJECT"], rows)
+    )
+}

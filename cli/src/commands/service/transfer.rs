@@ -1,0 +1,288 @@
+//! `pm service export` and `import`: use the service's own client inside the application, except for data that this
+//! may not read or write. All of a Redis, and the procedures of a MySQL, go through a pacemaker.
+//!
+//! A dump for a MySQL is loaded next to the live database first (`common::api::imports`). Other SQL, such as a few
+//! statements that a person typed, runs in the live one.
+
+use std::io::{self, BufRead as _, Read as _, Write as _};
+use std::pin::pin;
+
+use bytes::Bytes;
+use clap::Args;
+use common::api::applications::{ApplicationView, ServiceView};
+use common::api::backups::BackupOccasion;
+use common::api::imports;
+use common::api::services::{EXPORT, IMPORT};
+use common::id::{ApplicationId, ServiceName};
+use common::manifest::service::{Copies, copies, database};
+use common::text::decode;
+use flate2::bufread::MultiGzDecoder;
+use futures_util::{Stream, StreamExt as _, stream};
+use pacemaker_client::Input;
+use service_tools::ClientTask;
+use tokio::sync::mpsc;
+
+use super::backup::make_temporary;
+use super::{ServiceTarget, enter, enter_with};
+use crate::connection::{Connection, idempotency_key};
+use crate::error::{CommandError, code};
+use crate::terminal::suggestion::typed_application;
+
+/// The first bytes of gzip files.
+const GZIP: &[u8] = &[0x1f, 0x8b];
+/// The most that is read from standard input at once.
+const PIECE_BYTES: usize = 256 * 1024;
+/// Pieces of input that wait to be sent.
+const PIECES_WAITING: usize = 4;
+
+/// The first lines of dumps that begin with a table: those of `mysqldump`, also without comments, of phpMyAdmin, and
+/// our own.
+const DUMPS: [&str; 7] = [
+    "-- MariaDB dump ",
+    "-- MySQL dump ",
+    "-- phpMyAdmin SQL Dump",
+    "/*!999999\\- enable the sandbox mode */",
+    "/*M!999999\\- enable the sandbox mode */",
+    "/*!40",
+    "SET @paasmaker_mode = ",
+];
+
+/// Arguments of `pm service import`.
+#[derive(Debug, Args)]
+pub(crate) struct ImportArguments {
+    #[command(flatten)]
+    pub(super) target: ServiceTarget,
+    /// Do not make a backup first.
+    #[arg(long)]
+    pub(super) no_backup: bool,
+}
+
+/// Backs up the service that an import is about to change. A failure is only a warning, because scripts that import
+/// must keep working where backups do not, and an import may be what repairs the database.
+pub(super) async fn back_up_first(
+    connection: &Connection,
+    target: &ServiceTarget,
+) -> Result<(), CommandError> {
+    let application = connection.application(&target.application).await?;
+    let Some((service, _)) = meant(&application, target) else {
+        return Ok(());
+    };
+    let (name, typed) = (&service.name, typed_application(&application));
+    let made = make_temporary(connection, application.id, name, BackupOccasion::Import).await;
+    connection.progress.clear();
+    connection.progress.line(&match made {
+        Ok(number) => format!(
+            "Made a backup first, which is kept for a week: `pm service restore {typed} {name} --backup {number}` undoes this import."
+        ),
+        Err(error) => format!("warning: could not make a backup before the import: {}", error.why),
+    });
+    Ok(())
+}
+
+/// Writes a service's data to standard output.
+pub(super) async fn export(
+    connection: &Connection,
+    target: &ServiceTarget,
+) -> Result<(), CommandError> {
+    let application = connection.application(&target.application).await?;
+    let service = meant(&application, target);
+    if let Some((service, kind)) = service
+        && copies(kind) != Copies::Nothing
+    {
+        let doing = format!("export `{}` of `{}`", service.name, application.name);
+        let names = (application.id, service.name.clone());
+        let content = connection.client.stream(&EXPORT, names, None).await;
+        let content = content.map_err(connection.failed(&doing))?;
+        write_out(connection, content, &doing).await?;
+        if copies(kind) == Copies::All {
+            return Ok(());
+        }
+    }
+    enter(connection, target, ClientTask::Export).await
+}
+
+/// Writes a pacemaker's response to standard output.
+pub(crate) async fn write_out(
+    connection: &Connection,
+    content: impl Stream<Item = Result<Bytes, pacemaker_client::Error>>,
+    doing: &str,
+) -> Result<(), CommandError> {
+    let mut content = pin!(content);
+    let mut output = io::stdout().lock();
+    while let Some(piece) = content.next().await {
+        let piece = piece.map_err(connection.failed(doing))?;
+        output.write_all(&piece).map_err(|error| {
+            let why = format!("could not write the data: {error}");
+            CommandError::new(code::FAILED, doing, why)
+        })?;
+    }
+    Ok(())
+}
+
+/// Imports data from standard input into a service.
+pub(super) async fn import(
+    connection: &Connection,
+    target: &ServiceTarget,
+) -> Result<(), CommandError> {
+    let application = connection.application(&target.application).await?;
+    let done = || {
+        let notice = format!("Imported into `{}`.", application.name);
+        connection.progress.line(&notice);
+    };
+    let service = match meant(&application, target) {
+        Some((service, kind)) if copies(kind) == Copies::All => service,
+        Some((service, kind))
+            if database(kind).is_some_and(|kind| kind.imports_beside) && is_dump(&beginning()) =>
+        {
+            let names = (application.id, service.name.clone());
+            return import_beside(connection, target, names.0, names.1)
+                .await
+                .map(|()| done());
+        }
+        _ => {
+            return enter(connection, target, ClientTask::Import)
+                .await
+                .map(|()| done());
+        }
+    };
+    let doing = format!("import into `{}` of `{}`", service.name, application.name);
+    let names = (application.id, service.name.clone());
+    let input = Some(stream_of(io::stdin()));
+    let imported = connection.client.stream(&IMPORT, names, input).await;
+    imported.map(|_| done()).map_err(connection.failed(doing))
+}
+
+/// Loads a dump into a new database, then moves its tables into the live one.
+async fn import_beside(
+    connection: &Connection,
+    target: &ServiceTarget,
+    application: ApplicationId,
+    service: ServiceName,
+) -> Result<(), CommandError> {
+    let client = &connection.client;
+    let doing = format!("import into `{service}` of `{}`", target.application);
+    let key = idempotency_key()?;
+    let names = (application, service.clone());
+    let begun = match client.change(&imports::BEGIN, names, &(), Some(&key)).await {
+        // Pacemakers of an older release only support the client's import into the live database.
+        Err(error) if [Some(400), Some(404)].contains(&error.status()) => {
+            return enter(connection, target, ClientTask::Import).await;
+        }
+        begun => begun.map_err(connection.failed(&doing))?,
+    };
+    let options = ["--database", &begun.database];
+    let loaded = enter_with(connection, target, ClientTask::Import, &options).await;
+    let import = (application, service, begun.number);
+    let key = idempotency_key()?;
+    if let Err(error) = loaded {
+        // If this fails as well, the next import deletes it.
+        let abandoned = client.change(&imports::ABANDON, import, &(), Some(&key));
+        abandoned.await.unwrap_or_default();
+        return Err(error);
+    }
+    connection
+        .change(&imports::FINISH, import, &(), &doing)
+        .await
+}
+
+/// The beginning of standard input, without consuming it; decompressed if necessary.
+fn beginning() -> Vec<u8> {
+    let mut input = io::stdin().lock();
+    let packed = input.fill_buf().unwrap_or_default();
+    if !packed.starts_with(GZIP) {
+        return packed.to_vec();
+    }
+    let mut unpacked = vec![0; packed.len()];
+    let read = MultiGzDecoder::new(packed).read(&mut unpacked);
+    unpacked.truncate(read.unwrap_or_default());
+    unpacked
+}
+
+/// True for dumps that create their tables. One that only adds rows needs the live tables.
+fn is_dump(beginning: &[u8]) -> bool {
+    // The last character may be cut off, but the rest is still readable.
+    let text = decode(beginning).unwrap_or_else(|fault| fault.readable);
+    let text = text.trim_start_matches('\u{feff}').trim_start();
+    let place = |words: &str| text.find(words).unwrap_or(usize::MAX);
+    DUMPS.iter().any(|begins| text.starts_with(begins))
+        && place("\nINSERT INTO ") >= place("\nCREATE TABLE ")
+}
+
+/// The content of a file or of standard input, as the body of a request.
+pub(super) fn stream_of(mut input: impl io::Read + Send + 'static) -> Input {
+    let (sender, pieces) = mpsc::channel(PIECES_WAITING);
+    // Not a thread of the runtime, which would wait for more input at the end.
+    std::thread::spawn(move || {
+        loop {
+            let mut piece = vec![0; PIECE_BYTES];
+            let piece = match input.read(&mut piece) {
+                Ok(0) => return,
+                Ok(count) => {
+                    piece.truncate(count);
+                    Ok(Bytes::from(piece))
+                }
+                Err(error) => Err(error),
+            };
+            let is_last = piece.is_err();
+            if sender.blocking_send(piece).is_err() || is_last {
+                return;
+            }
+        }
+    });
+    let pieces = stream::unfold(pieces, async |mut pieces| {
+        Some((pieces.recv().await?, pieces))
+    });
+    pieces.boxed()
+}
+
+/// The named service and its plugin; or the only database with a client that exports it, or the only other one if there
+/// is none.
+fn meant<'a>(
+    application: &'a ApplicationView,
+    target: &ServiceTarget,
+) -> Option<(&'a ServiceView, &'a str)> {
+    let services = application.services.iter();
+    let mut services =
+        services.filter_map(|service| Some((service, service.kind.as_ref()?.as_str())));
+    if let Some(name) = &target.service {
+        return services.find(|(service, _)| service.name == *name);
+    }
+    let databases = services.filter(|(service, kind)| service.is_used && database(kind).is_some());
+    let (others, databases): (Vec<_>, Vec<_>) =
+        databases.partition(|(_, kind)| copies(kind) == Copies::All);
+    let possible = if databases.is_empty() {
+        others
+    } else {
+        databases
+    };
+    match possible[..] {
+        [only] => Some(only),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_dumps_that_create_their_tables_are_loaded_next_to_the_live_database() {
+        let dump = "-- MariaDB dump 10.19  Distrib 10.11.6-MariaDB\n--\nDROP TABLE IF EXISTS `a`;\n\
+                    CREATE TABLE `a` (\n  `b` int\n);\nINSERT INTO `a` VALUES (1);\n";
+        let rows = "-- MySQL dump 10.13  Distrib 8.0.36\n--\nINSERT INTO `a` VALUES (1);\n";
+
+        let windows: Vec<u8> = format!("\u{feff}{dump}")
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect();
+        let plain = "/*!40101 SET @OLD_CHARACTER_SET_CLIENT=@@CHARACTER_SET_CLIENT */;\n\
+                     CREATE TABLE `a` (\n  `b` int\n);\n";
+
+        for dump in [dump.as_bytes(), &windows, plain.as_bytes()] {
+            assert!(is_dump(dump));
+        }
+        assert!(!is_dump(rows.as_bytes()));
+        assert!(!is_dump(b"DELETE FROM notes;\n"));
+        assert!(!is_dump(b""));
+    }
+}

@@ -1,0 +1,245 @@
+//! `pm service tunnel`: forwards a port on this machine to a database, through the cluster.
+//!
+//! Each connection is a command in the application, like those of `pm run`, and needs the same rights.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use bytes::Bytes;
+use clap::Args;
+use common::api::runs::{RUN, RunEnd, RunRequest};
+use common::frames::{FrameKind, Frames, frame};
+use common::id::{ApplicationId, ApplicationName, ServiceName};
+use futures_util::{Stream, StreamExt as _, stream};
+use pacemaker_client::Client;
+use service_tools::ClientTask;
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::{TcpListener, TcpStream};
+use tokio_util::io::ReaderStream;
+
+use super::{ServiceTarget, find, request};
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+use crate::terminal::progress::write_stderr;
+use crate::terminal::value;
+
+/// Arguments of `pm service tunnel`.
+#[derive(Debug, Args)]
+pub(crate) struct TunnelArguments {
+    #[command(flatten)]
+    target: ServiceTarget,
+    /// The port on this machine [default: a free one].
+    #[arg(long, value_parser = value::port)]
+    port: Option<u16>,
+}
+
+/// The local port that is suggested for SSH. It is not that of any database, which the user may be running too.
+const FORWARDED_PORT: u16 = 15_000;
+
+/// Listens until the process is stopped.
+pub(super) async fn run(
+    connection: &Connection,
+    arguments: &TunnelArguments,
+) -> Result<(), CommandError> {
+    let TunnelArguments { target, port } = arguments;
+    let doing = format!("open a tunnel to a database of `{}`", target.application);
+    let failed = |why: String| CommandError::new(code::FAILED, &doing, why);
+    let application = connection.application(&target.application).await?;
+    let client = &connection.client;
+    let url = url_of(client, application.id, target)
+        .await
+        .map_err(failed)?;
+    let tunnel = Tunnel::open(target, port.unwrap_or_default())
+        .await
+        .map_err(failed)?;
+    let url = at(&url, &tunnel.address.to_string());
+    connection
+        .output
+        .result(&serde_json::json!({ "url": url }), |_| url.clone())?;
+    connection
+        .progress
+        .line("The tunnel is open until you press Ctrl-C.");
+    Err(failed(tunnel.serve(client, application.id).await))
+}
+
+/// A port on this machine that leads to a database.
+#[derive(Debug)]
+pub(crate) struct Tunnel {
+    pub(crate) address: SocketAddr,
+    listener: TcpListener,
+    request: RunRequest,
+}
+
+impl Tunnel {
+    /// Listens on a free port.
+    pub(crate) async fn to(
+        application: &ApplicationName,
+        service: &ServiceName,
+    ) -> Result<Self, String> {
+        Self::open(
+            &ServiceTarget {
+                application: application.clone(),
+                service: Some(service.clone()),
+            },
+            0,
+        )
+        .await
+    }
+
+    async fn open(target: &ServiceTarget, port: u16) -> Result<Self, String> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
+            .await
+            .map_err(|error| error.to_string())?;
+        let address = listener.local_addr().map_err(|error| error.to_string())?;
+        Ok(Self {
+            address,
+            listener,
+            request: request(target, ClientTask::Connect),
+        })
+    }
+
+    /// Forwards connections. Returns only with the reason why it cannot accept more.
+    pub(crate) async fn serve(&self, client: &Client, application: ApplicationId) -> String {
+        loop {
+            let visitor = match self.listener.accept().await {
+                Ok((visitor, _)) => visitor,
+                Err(error) => return error.to_string(),
+            };
+            let (client, request) = (client.clone(), self.request.clone());
+            tokio::spawn(async move {
+                if let Err(why) = lead(&client, application, request, visitor).await {
+                    write_stderr(&format!("a connection ended: {why}"));
+                }
+            });
+        }
+    }
+}
+
+/// Prints the option of `ssh` that opens the tunnel, because a session cannot listen on the user's machine.
+pub(crate) async fn explain_forwarding(
+    connection: &Connection,
+    arguments: &TunnelArguments,
+) -> Result<(), CommandError> {
+    let doing = format!(
+        "open a tunnel to a database of `{}`",
+        arguments.target.application
+    );
+    let (application, service) = find(connection, &arguments.target, &doing).await?;
+    let url = url_of(&connection.client, application.id, &arguments.target).await;
+    let url = url.map_err(|why| CommandError::new(code::FAILED, doing, why))?;
+    let port = arguments.port.unwrap_or(FORWARDED_PORT);
+    let url = at(&url, &format!("127.0.0.1:{port}"));
+    let forward = format!(
+        "{port}:{}.{}.{}:1",
+        service.name, application.name, application.workspace
+    );
+    let result = serde_json::json!({ "url": url, "forward": forward });
+    connection.output.result(&result, |_| {
+        format!("Run `ssh` with the options `-N -L {forward}` instead of a command, and connect to:\n{url}")
+    })
+}
+
+/// The URL with which the application connects to a service.
+async fn url_of(
+    client: &Client,
+    application: ApplicationId,
+    target: &ServiceTarget,
+) -> Result<String, String> {
+    let url = output_of(client, application, request(target, ClientTask::Url)).await?;
+    Ok(url.trim().to_owned())
+}
+
+/// The output of a command that needs no input.
+pub(crate) async fn output_of(
+    client: &Client,
+    application: ApplicationId,
+    request: RunRequest,
+) -> Result<String, String> {
+    let mut output = Vec::new();
+    converse(client, application, request, stream::empty(), &mut output).await?;
+    Ok(String::from_utf8_lossy(&output).into_owned())
+}
+
+async fn lead(
+    client: &Client,
+    application: ApplicationId,
+    request: RunRequest,
+    visitor: TcpStream,
+) -> Result<(), String> {
+    let (incoming, mut outgoing) = visitor.into_split();
+    // A client that breaks off the connection expects no more data.
+    let pieces = ReaderStream::new(incoming).filter_map(async |piece| piece.ok());
+    converse(client, application, request, pieces, &mut outgoing).await?;
+    outgoing.shutdown().await.map_err(|error| error.to_string())
+}
+
+/// Runs a command to its end.
+async fn converse(
+    client: &Client,
+    application: ApplicationId,
+    request: RunRequest,
+    input: impl Stream<Item = Bytes> + Send + 'static,
+    output: &mut (impl tokio::io::AsyncWrite + Unpin),
+) -> Result<(), String> {
+    let begin = serde_json::to_vec(&request).map_err(|error| error.to_string())?;
+    let begin = Bytes::from(frame(FrameKind::Begin, &begin));
+    let input = input.map(|piece| Bytes::from(frame(FrameKind::Input, &piece)));
+    let end = stream::once(async { Bytes::from(frame(FrameKind::InputEnd, &[])) });
+    // The command runs as long as the request.
+    let all = stream::once(async { begin })
+        .chain(input)
+        .chain(end)
+        .chain(stream::pending());
+    let answer = client
+        .stream(&RUN, application, Some(all.map(Ok).boxed()))
+        .await
+        .map_err(|error| error.to_string())?;
+    let mut answer = Box::pin(answer);
+    let (mut frames, mut words) = (Frames::default(), Vec::new());
+    while let Some(piece) = answer.next().await {
+        frames.push(&piece.map_err(|error| error.to_string())?);
+        while let Some((kind, content)) = frames.next_frame().map_err(|error| error.to_string())? {
+            match kind {
+                FrameKind::Output => output
+                    .write_all(&content)
+                    .await
+                    .map_err(|error| error.to_string())?,
+                FrameKind::Errors => words.extend(content),
+                FrameKind::End => return result(&content, &words),
+                FrameKind::Begin | FrameKind::Input | FrameKind::InputEnd | FrameKind::Size => {}
+            }
+        }
+    }
+    Err("the connection to the node was lost".to_owned())
+}
+
+fn result(end: &[u8], words: &[u8]) -> Result<(), String> {
+    let end: RunEnd = serde_json::from_slice(end).map_err(|error| error.to_string())?;
+    if end.code == Some(0) {
+        return Ok(());
+    }
+    let said = String::from_utf8_lossy(words).trim().to_owned();
+    Err(end.message.unwrap_or(said))
+}
+
+/// The service's URL, with the tunnel's address.
+fn at(url: &str, address: &str) -> String {
+    let Some((login, place)) = url.rsplit_once('@') else {
+        return address.to_owned();
+    };
+    let rest = place.split_once('/').map_or("", |(_, rest)| rest);
+    format!("{login}@{address}/{rest}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn url_leads_to_this_machine() {
+        let url = "postgres://shop:secret-A@db1:5432/shop";
+        assert_eq!(
+            at(url, "127.0.0.1:9"),
+            "postgres://shop:secret-A@127.0.0.1:9/shop"
+        );
+    }
+}

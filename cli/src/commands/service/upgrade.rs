@@ -1,0 +1,99 @@
+//! `pm service upgrade`: upgrades a managed PostgreSQL to a newer major version, or goes back.
+
+use clap::Args;
+use common::api::upgrades::{DELETE_OLD_DATA, UPGRADE, UpgradeRequest, UpgradeView};
+
+use super::backup::{ServiceRef, follow};
+use super::{ServiceTarget, find};
+use crate::connection::Connection;
+use crate::error::CommandError;
+use crate::terminal::confirm;
+use crate::terminal::output::until;
+use crate::terminal::suggestion::{typed_application, without_asking};
+
+/// Arguments of `pm service upgrade`.
+#[derive(Debug, Args)]
+pub(crate) struct UpgradeArguments {
+    #[command(flatten)]
+    target: ServiceTarget,
+    /// Go back to the version and the data from before the last upgrade.
+    #[arg(long)]
+    undo: bool,
+    /// Delete the data from before the last upgrade now, instead of after a week.
+    #[arg(long, conflicts_with = "undo")]
+    delete_old: bool,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    yes: bool,
+}
+
+impl UpgradeArguments {
+    /// The action, its flag, and the warning before it.
+    fn in_words(&self) -> [&'static str; 3] {
+        if self.undo {
+            let happens = "goes back to its data from before the upgrade. Everything written since then is set aside, and deleted after a week.";
+            ["undo the upgrade of", " --undo", happens]
+        } else if self.delete_old {
+            let happens = "loses its data from before the upgrade, so you can no longer go back.";
+            ["delete the old data of", " --delete-old", happens]
+        } else {
+            let happens = "is backed up, and then down while its data is copied and checked. This takes seconds to minutes, depending on the size.";
+            ["upgrade", "", happens]
+        }
+    }
+}
+
+/// Upgrades the server of a service, after confirmation.
+pub(super) async fn run(
+    connection: &Connection,
+    arguments: &UpgradeArguments,
+) -> Result<(), CommandError> {
+    let target = &arguments.target;
+    let [verb, flag, happens] = arguments.in_words();
+    let doing = format!("{verb} a service of `{}`", target.application);
+    let (application, service) = find(connection, target, &doing).await?;
+    let name = &service.name;
+    if !arguments.yes {
+        let command = format!("service upgrade {} {name}{flag}", application.name);
+        let sure = without_asking(&command, &application.workspace);
+        confirm::ask(&format!("`{name}` {happens}"), name.as_str(), &doing, &sure)?;
+    }
+    let names = (application.id, name.clone());
+    if arguments.delete_old {
+        connection
+            .change(&DELETE_OLD_DATA, names, &(), &doing)
+            .await?;
+        return connection.output.result(&service.upgraded, |_| {
+            format!("Deleting the old data of `{name}`.")
+        });
+    }
+    let request = UpgradeRequest {
+        undo: arguments.undo,
+    };
+    let accepted = connection.change(&UPGRADE, names, &request, &doing).await?;
+    follow(
+        connection,
+        ServiceRef::new(application.id, name),
+        accepted,
+        &doing,
+    )
+    .await?;
+    let (_, upgraded) = find(connection, target, &doing).await?;
+    connection
+        .output
+        .result(&upgraded.upgraded, |upgraded| match upgraded {
+            Some(upgrade) => format!(
+                "`{name}` now runs {}. To go back, run `pm service upgrade {} {name} --undo`.",
+                in_words(upgrade),
+                typed_application(&application)
+            ),
+            None => format!("Changed the major version of `{name}`."),
+        })
+}
+
+/// The present version, and how long the old data is kept.
+pub(super) fn in_words(upgrade: &UpgradeView) -> String {
+    let UpgradeView { from, to, expires } = upgrade;
+    let deleted = until(*expires);
+    format!("PostgreSQL {to}; its data of version {from} will be deleted {deleted}")
+}

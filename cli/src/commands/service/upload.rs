@@ -1,0 +1,43 @@
+//! `pm service restore --file`: uploads a file, which becomes a backup for a week and is then restored like any other.
+
+use std::fs::File;
+use std::path::Path;
+
+use bytes::Bytes;
+use common::api::backups::{BackupUploaded, UPLOAD};
+use futures_util::TryStreamExt as _;
+
+use super::restore::Service;
+use super::transfer::stream_of;
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+
+/// Uploads a file, and returns the number of the backup that it has become.
+pub(super) async fn upload(
+    connection: &Connection,
+    (application, service): &Service,
+    path: &Path,
+) -> Result<u64, CommandError> {
+    let doing = format!("upload {}", path.display());
+    let content = match path == Path::new(crate::terminal::value::STANDARD_STREAM) {
+        true => stream_of(std::io::stdin()),
+        false => stream_of(File::open(path).map_err(|error| CommandError::file(&doing, &error))?),
+    };
+    if path.is_dir() {
+        let why = "it is a directory: pack its files with `tar czf`";
+        return Err(CommandError::new(code::USAGE, doing, why));
+    }
+    connection.progress.spin(&format!("{doing} …"));
+    let names = (application.id, service.name.clone());
+    let uploading = async {
+        let response = connection.client.stream(&UPLOAD, names, Some(content));
+        response.await?.try_collect::<Vec<Bytes>>().await
+    };
+    let response = uploading.await.map_err(connection.failed(&doing))?;
+    connection.progress.clear();
+    let uploaded: BackupUploaded = serde_json::from_slice(&response.concat()).map_err(|error| {
+        let why = format!("could not read the response: {error}");
+        CommandError::new(code::FAILED, doing, why)
+    })?;
+    Ok(uploaded.number)
+}

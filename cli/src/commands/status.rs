@@ -1,0 +1,439 @@
+//! `pm status`: shows the state of applications.
+
+use agent::now;
+use clap::Args;
+use common::api::services::OrderView;
+use common::api::{ApplicationView, FailingCron, InstanceTypeView, InstanceView, VersionView};
+use common::id::ApplicationName;
+use common::instance::{InstanceGoal, InstanceState};
+use common::size::ByteSize;
+use host::printable;
+
+use super::keep::unkept_files;
+use crate::connection::{Connection, last_output};
+use crate::error::CommandError;
+use crate::terminal::output::{ago, table, word};
+use crate::terminal::suggestion::{typed, typed_application, typed_in};
+
+/// Arguments of `pm status`.
+#[derive(Debug, Args)]
+pub(crate) struct StatusArguments {
+    /// Only this application.
+    application: Option<ApplicationName>,
+}
+
+/// Shows one application, or all applications of the workspace.
+pub(crate) async fn run(
+    connection: &Connection,
+    arguments: &StatusArguments,
+) -> Result<(), CommandError> {
+    if let Some(name) = &arguments.application {
+        let view = connection.application(name).await?;
+        let last_words = match connection.output.is_json() {
+            true => Vec::new(),
+            false => last_output::of(connection, &view, view.last_gone(1)).await,
+        };
+        return connection
+            .output
+            .result(&view, |view| detail(view, &last_words));
+    }
+    let views = connection
+        .client
+        .applications(Some(&connection.workspace), None)
+        .await
+        .map_err(connection.failed("list the applications"))?;
+    if views.is_empty() {
+        connection.check_workspace().await?;
+    }
+    connection.output.result(&views, |views| {
+        if views.is_empty() {
+            return format!(
+                "Workspace `{}` has no applications; `pm deploy {}` deploys one.",
+                connection.workspace,
+                typed_in("DIR", &connection.workspace)
+            );
+        }
+        let rows = views.iter().map(overview);
+        let mut text = table(&["APPLICATION", "CURRENT", "RUNNING", "JOB", "URL"], rows);
+        for view in views {
+            text.push_str(&missing_data(view));
+            text.push_str(&restarted_instances(view));
+            text.push_str(&unreachable_instances(view));
+            text.push_str(&failing_crons(view));
+            text.push_str(&backups(view));
+            text.push_str(&expiry(view));
+        }
+        text
+    })
+}
+
+/// A line for each service whose data was lost with a removed machine.
+fn missing_data(view: &ApplicationView) -> String {
+    let lines = view.services.iter().filter_map(|service| {
+        let why = printable(service.missing.as_ref()?);
+        let (name, application) = (&service.name, &view.name);
+        Some(format!(
+            "the data of {name} of {application} is missing: {why}\n"
+        ))
+    });
+    lines.collect()
+}
+
+/// After so many restarts in a row, an instance is reported even if it is running at the moment.
+const RESTARTS_NOTABLE: u32 = 2;
+
+/// A line for each type of the current version whose instances keep crashing.
+fn restarted_instances(view: &ApplicationView) -> String {
+    let current = view.versions.iter().filter(|version| version.is_current);
+    let types = current.flat_map(|version| &version.instance_types);
+    let lines = types.filter_map(|instance_type| {
+        let worst = instance_type
+            .instances
+            .iter()
+            .max_by_key(|instance| instance.restarts)?;
+        (worst.restarts >= RESTARTS_NOTABLE).then(|| {
+            format!(
+                "instance {} of {} was restarted {} times in a row; `pm why instance:{}` explains why\n",
+                worst.id, view.name, worst.restarts, worst.id
+            )
+        })
+    });
+    lines.collect()
+}
+
+/// A line for each instance to which routers cannot connect.
+fn unreachable_instances(view: &ApplicationView) -> String {
+    let types = view
+        .versions
+        .iter()
+        .flat_map(|version| &version.instance_types);
+    let instances = types.flat_map(|instance_type| &instance_type.instances);
+    let cut_off = instances.filter(|instance| !instance.unreachable_from.is_empty());
+    let line = |instance: &InstanceView| {
+        let from = instance.unreachable_from.iter();
+        let from: Vec<String> = from.map(ToString::to_string).collect();
+        format!(
+            "instance {} of {} on node {} cannot be reached from the routers of these nodes: {}; `pm why instance:{}` explains why\n",
+            instance.id,
+            view.name,
+            instance.node,
+            from.join(", "),
+            instance.id
+        )
+    };
+    cut_off.map(line).collect()
+}
+
+/// A line for each version that was rolled back automatically, until a newer one is current.
+fn retreats(view: &ApplicationView) -> String {
+    let current = view.versions.iter().find(|version| version.is_current);
+    let newer = view
+        .versions
+        .iter()
+        .filter(|version| current.is_none_or(|current| version.number > current.number));
+    let lines = newer.filter_map(|version| {
+        let reason = printable(version.retreat.as_ref()?);
+        let number = version.number;
+        Some(format!(
+            "release {number} kept crashing, so the previous release became current again: {reason}\n"
+        ))
+    });
+    lines.collect()
+}
+
+/// A line for each instance that is too slow, or whose health path responds with an error.
+fn unready_instances(view: &ApplicationView) -> String {
+    let types = view.versions.iter().flat_map(|one| &one.instance_types);
+    let instances = types.flat_map(|instance_type| &instance_type.instances);
+    let lines = instances.filter_map(|instance| {
+        let id = instance.id;
+        if instance.is_overloaded {
+            return Some(format!(
+                "instance {id} is too slow for its load: scale it; `pm why instance:{id}` shows how\n"
+            ));
+        }
+        let reason = printable(instance.unready.as_ref()?);
+        Some(format!(
+            "instance {id} is not healthy: {reason}; `pm why instance:{id}` shows details\n"
+        ))
+    });
+    lines.collect()
+}
+
+/// A line for each instance that keeps running although some of its processes were killed for lack of memory.
+fn killed_processes(view: &ApplicationView) -> String {
+    let versions = view.versions.iter();
+    let types = versions.flat_map(|version| &version.instance_types);
+    let instances = types.flat_map(|instance_type| &instance_type.instances);
+    let lines = instances.filter_map(|instance| {
+        let killed = instance.usage.as_ref()?.killed;
+        (killed > 0).then(|| {
+            format!(
+                "instance {}: {killed} of its processes used more memory than its limit and were killed\n",
+                instance.id
+            )
+        })
+    });
+    lines.collect()
+}
+
+/// The notice of an application that is about to be deleted.
+fn expiry(view: &ApplicationView) -> String {
+    let (name, typed) = (&view.name, typed_application(view));
+    view.expires.map_or_else(String::new, |time| {
+        format!("{name}: expires, and will be deleted at {time}; `pm restart {typed}` renews it\n")
+    })
+}
+
+/// A line for each cron that keeps failing.
+fn failing_crons(view: &ApplicationView) -> String {
+    let application = &view.name;
+    let line = |cron: &FailingCron| {
+        let FailingCron {
+            cron,
+            failures,
+            outcome,
+        } = cron;
+        let line = format!(
+            "cron {cron} of {application} failed {failures} times in a row: {outcome}; `pm cron history {} {}` shows details",
+            typed_application(view),
+            typed(cron)
+        );
+        // One line per cron, whatever the application's response was.
+        format!("{}\n", printable(&line.replace('\n', " ")))
+    };
+    view.failing_crons.iter().map(line).collect()
+}
+
+/// A line for each service whose backups fail, and for each backup in progress.
+fn backups(view: &ApplicationView) -> String {
+    let (name, typed) = (&view.name, typed_application(view));
+    let failing = view.failing_backups.iter();
+    let failing =
+        failing.map(|one| format!("{name}: {}\n", printable(&one.in_words(&typed, now()))));
+    let services = view.services.iter();
+    let under_way = services.filter(|service| service.under_way == Some(OrderView::BackUp));
+    let under_way =
+        under_way.map(|one| format!("{name}: A backup of `{}` is in progress.\n", one.name));
+    failing.chain(under_way).collect()
+}
+
+fn overview(view: &ApplicationView) -> Vec<String> {
+    let current = view.versions.iter().find(|version| version.is_current);
+    let (running, wanted) = current.map_or((0, 0), |version| {
+        version
+            .instance_types
+            .iter()
+            .fold((0, 0), |(running, wanted), instance_type| {
+                (
+                    running + count_running(instance_type),
+                    wanted + instance_type.quantity,
+                )
+            })
+    });
+    vec![
+        view.name.clone(),
+        optional(view.current.as_ref()),
+        format!("{running}/{wanted}"),
+        optional(view.job.as_ref()),
+        view.urls.first().cloned().unwrap_or_default(),
+    ]
+}
+
+/// The number of running instances of a type.
+pub(crate) fn count_running(instance_type: &InstanceTypeView) -> u32 {
+    let running = instance_type
+        .instances
+        .iter()
+        .filter(|instance| instance.state == InstanceState::Running);
+    u32::try_from(running.count()).unwrap_or(u32::MAX)
+}
+
+/// A value, or a dash.
+pub(crate) fn optional<T: std::fmt::Display>(value: Option<&T>) -> String {
+    value.map_or_else(|| "-".to_owned(), ToString::to_string)
+}
+
+/// `last_words` is the last output of instances that are gone.
+fn detail(view: &ApplicationView, last_words: &[String]) -> String {
+    let mut text = format!(
+        "application  {} in workspace {}\ncurrent      {}\nprevious     {}\n",
+        view.name,
+        view.workspace,
+        optional(view.current.as_ref()),
+        optional(view.previous.as_ref()),
+    );
+    if let Some(job) = view.job {
+        text.push_str(&format!("job          {job} is in progress\n"));
+    }
+    for url in &view.urls {
+        text.push_str(&format!("url          {url}\n"));
+    }
+    let current = view
+        .versions
+        .iter()
+        .filter(|version| version.is_current)
+        .flat_map(|version| &version.instance_types);
+    for (name, image) in current.filter_map(|one| Some((&one.name, one.image.as_ref()?))) {
+        text.push_str(&format!("image        {name}: {image}\n"));
+    }
+    for path in &view.keep {
+        text.push_str(&format!("keeps        {path}\n"));
+    }
+    let rows: Vec<Vec<String>> = view.versions.iter().flat_map(instance_rows).collect();
+    text.push('\n');
+    if rows.is_empty() {
+        text.push_str("No instances.\n");
+    } else {
+        let header = [
+            "RELEASE", "TYPE", "INSTANCE", "STATE", "NODE", "PORT", "PID", "MEMORY", "CPU", "DISK",
+            "RESTARTS", "SINCE",
+        ];
+        text.push_str(&table(&header, rows));
+    }
+    text.push_str(&missing_data(view));
+    text.push_str(&retreats(view));
+    text.extend(
+        view.routing
+            .iter()
+            .map(|line| format!("{}\n", printable(line))),
+    );
+    text.push_str(&failures(view));
+    text.push_str(&unreachable_instances(view));
+    text.push_str(&unready_instances(view));
+    text.push_str(&killed_processes(view));
+    text.push_str(&unkept_files(view));
+    for line in last_words {
+        text.push_str(&printable(line));
+        text.push('\n');
+    }
+    text.push_str(&failing_crons(view));
+    text.push_str(&backups(view));
+    text.push_str(&expiry(view));
+    text
+}
+
+/// The most instances whose last output is shown. Others usually have the same problem.
+const FAILURES_SHOWN: usize = 3;
+/// The lines of that output that are shown, which include the end of the message.
+const LINES_SHOWN: usize = 5;
+
+/// Why instances failed or were restarted, with their last output.
+fn failures(view: &ApplicationView) -> String {
+    let types = view
+        .versions
+        .iter()
+        .flat_map(|version| &version.instance_types);
+    let instances = types.flat_map(|instance_type| &instance_type.instances);
+    let failed = instances.filter_map(|one| Some((one, one.failure.as_ref()?)));
+    let mut text = String::new();
+    for (index, (instance, failure)) in failed.enumerate() {
+        let id = instance.id;
+        let restarted = match instance.state {
+            InstanceState::Running => "was restarted: ",
+            _ => "",
+        };
+        text.push_str(&format!(
+            "instance {id}: {restarted}{}; `pm why instance:{id}` shows details\n",
+            printable(&failure.message)
+        ));
+        if index < FAILURES_SHOWN {
+            let output = printable(&failure.output_tail);
+            let lines: Vec<&str> = output.lines().collect();
+            for line in &lines[lines.len().saturating_sub(LINES_SHOWN)..] {
+                text.push_str(&format!("    | {line}\n"));
+            }
+        }
+    }
+    text
+}
+
+fn instance_rows(version: &VersionView) -> impl Iterator<Item = Vec<String>> {
+    version
+        .instance_types
+        .iter()
+        .flat_map(move |instance_type| {
+            instance_type.instances.iter().map(move |instance| {
+                let usage = instance.usage.as_ref();
+                let mark = if version.is_current { "*" } else { "" };
+                let mut state = if instance.is_asleep {
+                    "asleep".to_owned()
+                } else {
+                    word(&instance.state)
+                };
+                let stays_stopped = matches!(
+                    instance.state,
+                    InstanceState::Registered | InstanceState::Stopped
+                );
+                if instance.goal == InstanceGoal::Running && stays_stopped {
+                    state.push_str(" (to start)");
+                }
+                if instance.unready.is_some() {
+                    state.push_str(" (unhealthy)");
+                } else if instance.is_overloaded {
+                    state.push_str(" (too slow)");
+                }
+                vec![
+                    format!("{}{mark}", version.number),
+                    instance_type.name.to_string(),
+                    instance.id.to_string(),
+                    state,
+                    instance.node.to_string(),
+                    optional(instance.port.as_ref()),
+                    optional(instance.pid.as_ref()),
+                    optional(
+                        usage
+                            .map(|usage| ByteSize(usage.memory).to_string())
+                            .as_ref(),
+                    ),
+                    optional(
+                        usage
+                            .map(|usage| format!("{} %", usage.cpu_milli / 10))
+                            .as_ref(),
+                    ),
+                    optional(usage.map(|usage| ByteSize(usage.disk).to_string()).as_ref()),
+                    instance.restarts.to_string(),
+                    ago(instance.since),
+                ]
+            })
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use common::id::{ApplicationId, WorkspaceStub};
+
+    use super::*;
+
+    #[test]
+    fn a_cron_that_fails_again_and_again_is_said_below_the_table() {
+        let view = ApplicationView {
+            services: Vec::new(),
+            id: ApplicationId(1),
+            name: "chores".to_owned(),
+            workspace: WorkspaceStub::parse("default").unwrap(),
+            current: None,
+            previous: None,
+            versions: Vec::new(),
+            job: None,
+            urls: Vec::new(),
+            failing_backups: Vec::new(),
+            expires: None,
+            failing_crons: vec![FailingCron {
+                cron: "web/clean".to_owned(),
+                failures: 4,
+                outcome: "answered 500\n\u{1b}[2J".to_owned(),
+            }],
+            gone: Vec::new(),
+            origins: Vec::new(),
+            keep: Vec::new(),
+            routing: Vec::new(),
+            weight: None,
+        };
+
+        let text = detail(&view, &[]);
+
+        let said = "cron web/clean of chores failed 4 times in a row: answered 500 \u{fffd}[2J; `pm cron history chores web/clean` shows details\n";
+        assert!(text.ends_with(said), "{text}");
+    }
+}

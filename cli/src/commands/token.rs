@@ -1,0 +1,164 @@
+//! `pm user token`: manages tokens for programs.
+
+use std::path::{Path, PathBuf};
+
+use agent::random_text;
+use clap::{Args, Subcommand, ValueHint};
+use common::api::tokens::{CREATE, CreateToken, LIST, REVOKE, TokenView};
+use common::digest::Digest;
+use common::id::{ApplicationName, WorkspaceStub};
+use common::rights::UserRole;
+use common::time::Timestamp;
+use serde::Serialize;
+
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+use crate::terminal::output::{ago, table};
+use crate::terminal::value::{self, Time};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum TokenVerb {
+    /// List the tokens, with their roles and when they were last used.
+    List,
+    /// Create a token for a program, and print it.
+    Create(CreateArguments),
+    /// Revoke a token everywhere, with immediate effect.
+    Revoke {
+        /// The token's name, as in `pm user token list`.
+        name: String,
+    },
+}
+
+impl TokenVerb {
+    /// The data directory of the node whose certificate replaces a token.
+    pub(crate) fn data_dir(&self) -> Option<&Path> {
+        match self {
+            Self::Create(arguments) => arguments.data_dir.as_deref(),
+            Self::List | Self::Revoke { .. } => None,
+        }
+    }
+}
+
+/// Arguments of `pm user token create`.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+`pm user invite --help` explains the roles. The token is printed only once, because the cluster keeps only its hash.
+People who have logged in can create tokens with their own rights at most; these end with their account.
+To use a token, pass it to `pm login URL --token-stdin`, or set PM_TOKEN.")]
+pub(crate) struct CreateArguments {
+    /// The name of the program that the token is for.
+    name: String,
+    /// The token's role: `viewer`, `developer`, `operator` or `admin`.
+    #[arg(long, default_value_t = UserRole::Developer)]
+    role: UserRole,
+    /// Only for this application, in the workspace that `--workspace` names.
+    #[arg(long, value_name = "APP", conflicts_with = "within")]
+    app: Option<ApplicationName>,
+    /// Only for this workspace, with all its present and future applications.
+    #[arg(long = "in", value_name = "WORKSPACE")]
+    within: Option<WorkspaceStub>,
+    /// The data directory of this machine's pacemaker, if no token is left that may create others.
+    #[arg(long, value_name = "DIR", value_parser = value::path(), value_hint = ValueHint::DirPath, conflicts_with = "app")]
+    data_dir: Option<PathBuf>,
+    /// How long the token is valid, such as 90d [default: until it is revoked].
+    #[arg(long, value_name = "TIME")]
+    ttl: Option<Time>,
+}
+
+/// The prefix of all secrets, by which scanners recognize leaked ones.
+pub(crate) const MARK: &str = "pm_";
+
+pub(crate) async fn run(connection: &Connection, verb: &TokenVerb) -> Result<(), CommandError> {
+    match verb {
+        TokenVerb::List => {
+            let tokens = list(connection).await?;
+            connection.output.result(&tokens, |tokens| {
+                let head = ["TOKEN", "ROLE", "FOR", "CREATED", "BY", "ENDS", "LAST USED"];
+                table(&head, tokens.iter().map(row))
+            })
+        }
+        TokenVerb::Create(arguments) => create(connection, arguments).await,
+        TokenVerb::Revoke { name } => revoke(connection, name).await,
+    }
+}
+
+async fn list(connection: &Connection) -> Result<Vec<TokenView>, CommandError> {
+    connection.get(&LIST, (), LIST.action).await
+}
+
+/// A new token, as it is printed.
+#[derive(Serialize)]
+struct TokenOutput {
+    token: String,
+    #[serde(flatten)]
+    view: TokenView,
+}
+
+async fn create(connection: &Connection, arguments: &CreateArguments) -> Result<(), CommandError> {
+    let doing = format!("create token `{}`", arguments.name);
+    let application = connection.application_id(arguments.app.as_ref()).await?;
+    let token = format!("{MARK}{}", random_text()?);
+    let request = CreateToken {
+        name: arguments.name.clone(),
+        hash: Digest::of(token.as_bytes()),
+        role: arguments.role,
+        workspace: arguments.within.clone(),
+        application,
+        ttl: arguments.ttl.map(|time| time.0),
+    };
+    let view = connection.change(&CREATE, (), &request, &doing).await?;
+    let created = TokenOutput { token, view };
+    connection.output.result(&created, |TokenOutput { token, view }| {
+        format!(
+            "{token}\n\nThis is the token of `{}`, which is not shown again. It has the role `{}` for {}.\nTo use it: pm login {} --token-stdin\n",
+            view.name,
+            view.role,
+            place(view),
+ connection.first_url()
+        )
+    })
+}
+
+async fn revoke(connection: &Connection, name: &str) -> Result<(), CommandError> {
+    let doing = format!("revoke token `{name}`");
+    let tokens = list(connection).await?;
+    let Some(token) = tokens.iter().find(|token| token.name == name) else {
+        let why = "there is no token with this name";
+        return Err(CommandError::new(code::NOT_FOUND, doing, why)
+            .next("`pm user token list` lists the tokens"));
+    };
+    connection.change(&REVOKE, token.id, &(), &doing).await?;
+    connection
+        .output
+        .result(token, |token| format!("Revoked token `{}`.", token.name))
+}
+
+fn place(token: &TokenView) -> String {
+    match (&token.workspace, &token.application) {
+        (Some(workspace), Some(application)) => {
+            format!("`{application}` in workspace `{workspace}`")
+        }
+        (Some(workspace), None) => format!("workspace `{workspace}`"),
+        (None, Some(gone)) => gone.clone(),
+        (None, None) => "the whole cluster".to_owned(),
+    }
+}
+
+fn row(token: &TokenView) -> Vec<String> {
+    let ago = |time: Option<Timestamp>| time.map_or_else(|| "-".to_owned(), ago);
+    let end = |time: Timestamp| time.to_string();
+    vec![
+        token.name.clone(),
+        token.role.to_string(),
+        match (&token.workspace, &token.application) {
+            (Some(workspace), Some(application)) => format!("{workspace}/{application}"),
+            (Some(workspace), None) => workspace.to_string(),
+            (None, Some(gone)) => gone.clone(),
+            (None, None) => "everything".to_owned(),
+        },
+        ago(token.created),
+        token.created_by.clone().unwrap_or_else(|| "-".to_owned()),
+        token.expires.map_or_else(|| "-".to_owned(), end),
+        ago(token.last_used),
+    ]
+}

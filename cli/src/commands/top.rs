@@ -1,0 +1,116 @@
+//! `pm top`: shows which applications and nodes are busy.
+
+mod screen;
+mod tables;
+
+use std::io::IsTerminal as _;
+
+use clap::Args;
+use common::api::statistics::{
+    APPLICATIONS, NODES, NodeStatistics, SeriesOf, Statistics, StatisticsQuery,
+};
+use common::id::{ApplicationId, ApplicationName};
+use serde::Serialize;
+
+use super::top::screen::Screen;
+use crate::connection::Connection;
+use crate::error::CommandError;
+
+/// Arguments of `pm top`.
+#[derive(Debug, Args)]
+pub(crate) struct TopArguments {
+    /// Show the instances of this application instead of all applications.
+    application: Option<ApplicationName>,
+    /// Show the nodes instead of applications.
+    #[arg(long, conflicts_with = "application")]
+    nodes: bool,
+    /// Print the table once and exit, as when the output is not a terminal.
+    #[arg(long)]
+    once: bool,
+}
+
+/// The period that is shown, in seconds: short enough to see changes, long enough to read the numbers.
+const SECONDS: u64 = 5;
+
+/// What the statistics are about.
+#[derive(Clone, Copy, Debug)]
+enum View {
+    Applications,
+    Instances(ApplicationId),
+    Nodes,
+}
+
+/// The statistics to show.
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+enum TopSelection {
+    Applications(Statistics),
+    Instances(Statistics),
+    Nodes(NodeStatistics),
+}
+
+/// Shows the statistics once, or on a terminal until the user quits.
+pub(crate) async fn run(
+    connection: &Connection,
+    arguments: &TopArguments,
+) -> Result<(), CommandError> {
+    let view = match &arguments.application {
+        Some(name) => View::Instances(connection.application(name).await?.id),
+        None if arguments.nodes => View::Nodes,
+        None => View::Applications,
+    };
+    let is_once = arguments.once || connection.output.is_json();
+    let shown = view.look(connection).await?;
+    if is_once || !std::io::stdout().is_terminal() {
+        return connection.output.result(&shown, TopSelection::text);
+    }
+    let mut screen = Screen::open();
+    screen.show(&shown.text())?;
+    while !screen.is_left().await {
+        let text = match view.look(connection).await {
+            Ok(shown) => shown.text(),
+            // Errors are shown too: people watch this when something fails.
+            Err(error) => error.human(),
+        };
+        screen.show(&text)?;
+    }
+    Ok(())
+}
+
+impl View {
+    async fn look(self, connection: &Connection) -> Result<TopSelection, CommandError> {
+        let client = &connection.client;
+        let mut query = StatisticsQuery {
+            last: Some(SECONDS),
+            step: Some(SECONDS),
+            ..StatisticsQuery::default()
+        };
+        let shown = match self {
+            Self::Applications => {
+                let seen = client.get(&APPLICATIONS, (), &query).await;
+                seen.map(TopSelection::Applications)
+            }
+            Self::Instances(application) => {
+                query.application = Some(application);
+                query.by = Some(SeriesOf::Instance);
+                let seen = client.get(&APPLICATIONS, (), &query).await;
+                seen.map(TopSelection::Instances)
+            }
+            Self::Nodes => client
+                .get(&NODES, (), &query)
+                .await
+                .map(TopSelection::Nodes),
+        };
+        shown.map_err(connection.failed(APPLICATIONS.action))
+    }
+}
+
+impl TopSelection {
+    fn text(&self) -> String {
+        match self {
+            Self::Applications(statistics) => tables::applications(statistics),
+            Self::Instances(statistics) => tables::instances(statistics),
+            Self::Nodes(statistics) => tables::nodes(statistics),
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! A terminal screen that is refreshed until a key is pressed.
+
+use std::io::{self, Read as _, Write as _};
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use crate::commands::run::Raw;
+use crate::error::CommandError;
+
+/// The time between two refreshes.
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// The keys that quit: `q`, Ctrl-C and Ctrl-D, as a terminal in raw mode sends them.
+const LEAVING: [u8; 4] = [b'q', b'Q', 3, 4];
+
+/// Switches to the terminal's alternate screen and back.
+const ENTER: &str = "\x1b[?1049h\x1b[?25l";
+const LEAVE: &str = "\x1b[?25h\x1b[?1049l";
+
+/// The terminal. Dropping this restores it.
+pub(super) struct Screen {
+    keys: mpsc::Receiver<u8>,
+    _raw: Option<Raw>,
+}
+
+impl Screen {
+    pub(super) fn open() -> Self {
+        let (pressed, keys) = mpsc::channel(1);
+        // Not a thread of the runtime, which would wait for a key at the end.
+        std::thread::spawn(move || {
+            for key in io::stdin().lock().bytes().map_while(Result::ok) {
+                if pressed.blocking_send(key).is_err() {
+                    break;
+                }
+            }
+        });
+        let raw = Raw::begin();
+        write(ENTER).unwrap_or_default();
+        Self { keys, _raw: raw }
+    }
+
+    /// Shows the lines that fit on the screen.
+    pub(super) fn show(&mut self, text: &str) -> Result<(), CommandError> {
+        let rows = rustix::termios::tcgetwinsize(io::stdout()).map_or(24, |size| size.ws_row);
+        let lines = text.lines().take(usize::from(rows.max(2) - 1));
+        // Overwrites the previous lines in place, to avoid flicker.
+        let lines: String = lines.map(|line| format!("{line}\x1b[K\r\n")).collect();
+        write(&format!("\x1b[H{lines}\x1b[J"))
+            .map_err(|error| CommandError::file("show the statistics", &error))
+    }
+
+    /// Waits for the next refresh. Returns true if the user quit instead.
+    pub(super) async fn is_left(&mut self) -> bool {
+        let pressed = async {
+            loop {
+                match self.keys.recv().await {
+                    Some(key) if LEAVING.contains(&key) => return,
+                    Some(_) => {}
+                    // Without a keyboard, only a signal can end this.
+                    None => std::future::pending().await,
+                }
+            }
+        };
+        let left = async {
+            tokio::select! {
+                () = pressed => {}
+                _ = tokio::signal::ctrl_c() => {}
+            }
+        };
+        timeout(INTERVAL, left).await.is_ok()
+    }
+}
+
+impl Drop for Screen {
+    fn drop(&mut self) {
+        write(LEAVE).unwrap_or_default();
+    }
+}
+
+fn write(text: &str) -> io::Result<()> {
+    let mut stdout = io::stdout().lock();
+    stdout.write_all(text.as_bytes())?;
+    stdout.flush()
+}

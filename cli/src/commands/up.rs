@@ -1,0 +1,371 @@
+//! `pm up`: turns servers into a cluster.
+//!
+//! ```text
+//! upload pm ─► inspect ─► first machine: create or restore, start ─► log in ─► others: join, start ─► names ─► report
+//! ```
+//! Each step looks at what exists, and changes only what differs. So the same command repairs an interrupted run.
+//! `server` reaches a machine, on which `pm machine` carries out the steps.
+
+mod names;
+mod ports;
+mod restore;
+mod server;
+pub(crate) mod upgrade;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use agent::{Endpoint, VERSION, random_text};
+use clap::{Args, ValueHint};
+use common::api::MemberPart;
+use common::id::HostPattern;
+use common::node::{NodeState, Role};
+use common::secret::Secret;
+use common::time::Span;
+use tokio::time::Instant;
+
+use self::restore::Restore;
+use self::server::{Server, Uploader};
+use super::cluster::init;
+use super::machine::Step;
+use crate::connection::access::{self, Access, GlobalArguments};
+use crate::connection::credentials::Logins;
+use crate::connection::{Connection, idempotency_key};
+use crate::error::{CommandError, code};
+use crate::terminal::output::Output;
+use crate::terminal::progress::Progress;
+use crate::terminal::value;
+
+/// Arguments of `pm up`.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+  pm up root@server1                         one machine is a complete cluster
+  pm up root@one root@two root@three         three pacemakers, so that any machine may fail
+  pm up --add root@four                      one more machine for the cluster that you are logged in to
+  pm up root@new --restore cluster.tar       the cluster of `pm cluster backup`, on new machines
+Servers need systemd, and a user who is root or may use `sudo` without a password. Running it again changes only what
+differs. By using Let's Encrypt, you agree to its terms of service.")]
+pub(crate) struct UpArguments {
+    /// The servers, as `ssh` takes them [default: this machine].
+    #[arg(value_name = "USER@HOST")]
+    machines: Vec<String>,
+    /// Add the servers to the cluster that you are logged in to.
+    #[arg(long, conflicts_with = "restore")]
+    add: bool,
+    /// The domain that generated hostnames end with; point its wildcard DNS record to the servers first.
+    #[arg(long, alias = "hostname", value_name = "HOSTNAME", value_parser = value::hostname)]
+    domain: Option<HostPattern>,
+    /// Without --domain, the public service that resolves names such as 203-0-113-7.SERVICE to that address.
+    #[arg(long, env = "PM_WILDCARD_DNS", value_name = "SERVICE", default_value = "sslip.io", value_parser = value::hostname)]
+    wildcard_dns: HostPattern,
+    /// The authority of a new cluster's certificates [default: letsencrypt, or for a private address, cluster].
+    #[arg(long, value_enum, value_name = "AUTHORITY")]
+    certificates: Option<names::AuthorityName>,
+    /// The email address for messages from Let's Encrypt.
+    #[arg(long, value_name = "ADDRESS")]
+    email: Option<String>,
+    /// Recreate the cluster from this backup, after all its machines were lost.
+    #[arg(long, value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    restore: Option<PathBuf>,
+    /// Skip the confirmation prompt of --restore.
+    #[arg(long)]
+    yes: bool,
+    /// A configuration file for `ssh`, instead of ~/.ssh/config.
+    #[arg(long, env = "PM_SSH_CONFIG", value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    ssh_config: Option<PathBuf>,
+}
+
+const DOING: &str = "set up the cluster";
+/// Machines become pacemakers until there are this many: enough for one to fail.
+const PACEMAKERS: usize = 3;
+/// How long a join token is valid. It is used at once, and again if the join was interrupted.
+const JOIN_TOKEN_TTL: Span = Span::seconds(3600);
+/// How long a new pacemaker may take to catch up with the state.
+const GROUP_PATIENCE: Duration = Duration::from_secs(60);
+/// The time between two questions to the cluster while waiting for it.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(crate) async fn run(
+    arguments: &UpArguments,
+    global: &GlobalArguments,
+) -> Result<(), CommandError> {
+    let progress = &Progress::new(Output::new(global.format));
+    let restore = arguments
+        .restore
+        .as_deref()
+        .map(Restore::open)
+        .transpose()?;
+    let uploader = Uploader::new(arguments.ssh_config.clone())?;
+    let mut destinations: Vec<Option<String>> =
+        arguments.machines.iter().cloned().map(Some).collect();
+    if destinations.is_empty() {
+        destinations.push(None);
+    }
+    let servers = destinations
+        .into_iter()
+        .map(|one| uploader.reach(one, progress));
+    let mut servers: Vec<Server<'_>> = servers.collect::<Result<_, _>>()?;
+    if let Some(restore) = &restore {
+        restore.check(&servers, arguments, progress).await?;
+    }
+
+    let connection = if arguments.add {
+        Connection::open(global)?
+    } else {
+        start_first(&mut servers, arguments, restore.as_ref(), progress).await?;
+        log_in(&servers, global).await?
+    };
+    let cluster = connection.client.cluster().await;
+    check_cluster(&servers, &cluster.map_err(connection.failed(DOING))?.id)?;
+    let lost = restore.as_ref().map(Restore::nodes).unwrap_or_default();
+    for server in &mut servers {
+        if server.facts.node.is_none() {
+            join(&connection, server, &lost).await?;
+        }
+        start(server, progress)?;
+        remember(&connection.url, server)?;
+    }
+    ports::check_between(&connection, &servers, &lost).await?;
+    wait_for_pacemakers(&connection, &servers).await?;
+    access::refresh(&connection.client, &connection.url).await;
+
+    let hostname = names::settle(&connection, &servers[0], arguments).await?;
+    let is_complete = match &restore {
+        Some(restore) => restore.recover_data(&connection, &servers).await?,
+        None => true,
+    };
+    advise_on_software(&servers, progress);
+    ports::advise(&servers, &hostname, progress).await;
+    names::report(&connection, &servers[0], &hostname).await?;
+    is_complete.then_some(()).ok_or_else(CommandError::bad_news)
+}
+
+/// Starts the machines that are nodes. If there are none, the first one creates or restores the cluster.
+async fn start_first(
+    servers: &mut [Server<'_>],
+    arguments: &UpArguments,
+    restore: Option<&Restore>,
+    progress: &Progress,
+) -> Result<(), CommandError> {
+    match servers.iter().find_map(|server| server.facts.node.as_ref()) {
+        Some(node) => check_cluster(servers, &node.cluster)?,
+        None => {
+            let first = &mut servers[0];
+            first.install()?;
+            if let Some(restore) = restore {
+                progress.line(&format!("{first}: restoring the cluster"));
+                restore.send_to(first)?;
+            } else {
+                progress.line(&format!("{first}: creating the cluster"));
+                let hostname = names::hostname(first, arguments).await?.to_string();
+                first.ask::<()>(&Step::Create { hostname })?;
+            }
+            first.inspect()?;
+        }
+    }
+    let mut nodes = servers
+        .iter_mut()
+        .filter(|server| server.facts.node.is_some());
+    nodes.try_for_each(|server| start(server, progress))
+}
+
+/// Refuses machines of other clusters.
+fn check_cluster(servers: &[Server<'_>], cluster: &str) -> Result<(), CommandError> {
+    for server in servers {
+        if let Some(node) = server
+            .facts
+            .node
+            .as_ref()
+            .filter(|node| node.cluster != cluster)
+        {
+            let why = format!(
+                "{server} belongs to cluster {}, not to {cluster}",
+                node.cluster
+            );
+            return Err(CommandError::new(code::OTHER_CLUSTER, DOING, why)
+                .next("leave it out; to use it again, move its data directory away"));
+        }
+    }
+    Ok(())
+}
+
+/// Starts the agent of a node, unless it is running.
+fn start(server: &mut Server<'_>, progress: &Progress) -> Result<(), CommandError> {
+    if server.facts.program.version.is_none() {
+        progress.line(&format!("{server}: starting the agent"));
+        server.install()?;
+        server.ask::<()>(&Step::Start)?;
+        server.inspect()?;
+    }
+    Ok(())
+}
+
+/// Logs in at the first pacemaker, with a new token unless the present login works.
+async fn log_in(
+    servers: &[Server<'_>],
+    global: &GlobalArguments,
+) -> Result<Connection, CommandError> {
+    let mut nodes = servers
+        .iter()
+        .filter_map(|server| Some((server, server.facts.node.as_ref()?)));
+    let (server, node) = nodes.find(|(_, node)| node.is_pacemaker()).ok_or_else(|| {
+        CommandError::new(code::USAGE, DOING, "none of these machines is a pacemaker")
+            .next("name one too, or use --add")
+    })?;
+    ports::check_api(server, node).await?;
+    let api = Endpoint {
+        host: server.host().to_owned(),
+        port: node.api_port,
+    };
+    let url = format!("https://{api}");
+    let connect = |token: &str| {
+        let authority = Some(node.authority.clone());
+        let access = Access {
+            authority,
+            ..Access::plain(&url, token)
+        };
+        Connection::to(access, global.workspace.clone(), Output::new(global.format))
+    };
+    let mut logins = Logins::load()?;
+    if let Some(login) = logins
+        .get(&url)
+        .filter(|login| login.authority.as_ref() == Some(&node.authority))
+    {
+        let connection = connect(&login.token)?;
+        // Only administrators may do this, and only a refusal is a reason for another token.
+        let allowed = connection
+            .client
+            .get(&common::api::users::LIST, (), &common::api::NoQuery {})
+            .await;
+        if !allowed.is_err_and(|error| {
+            error
+                .problem()
+                .is_some_and(|one| [401, 403].contains(&one.status))
+        }) {
+            logins.choose(&url, None);
+            logins.save()?;
+            return Ok(connection);
+        }
+    }
+    let machine = nix::unistd::gethostname().unwrap_or_default();
+    let name = format!("pm-up-{}-{:.6}", machine.display(), random_text()?);
+    let token: Secret = server.ask(&Step::CreateToken { name })?;
+    init::log_in(&url, token.reveal(), &node.authority)?;
+    connect(token.reveal())
+}
+
+/// Makes a machine a node. The `lost` nodes of a restored cluster do not count.
+async fn join(
+    connection: &Connection,
+    server: &mut Server<'_>,
+    lost: &BTreeSet<u64>,
+) -> Result<(), CommandError> {
+    let client = &connection.client;
+    let mut nodes = client.nodes().await.map_err(connection.failed(DOING))?;
+    nodes.retain(|node| {
+        node.description.roles.contains(&Role::Pacemaker) && !lost.contains(&node.id.0)
+    });
+    let down = nodes.iter().find(|node| node.state == NodeState::Down);
+    if let Some(down) = down.filter(|_| nodes.len() == PACEMAKERS) {
+        let why = format!(
+            "node {} is down, but keeps the place of a pacemaker that {server} could take",
+            down.id
+        );
+        let next = format!(
+            "start that machine, or if it is gone, run `pm node remove {}`",
+            down.id
+        );
+        return Err(CommandError::new(code::PROBLEMS, DOING, why).next(next));
+    }
+    let mut roles = vec![Role::Heart, Role::Router];
+    roles.extend((nodes.len() < PACEMAKERS).then_some(Role::Pacemaker));
+    connection
+        .progress
+        .line(&format!("{server}: joining the cluster"));
+    server.install()?;
+    let created = client
+        .create_join_token(roles, JOIN_TOKEN_TTL, &idempotency_key()?)
+        .await;
+    let token = Secret::new(created.map_err(connection.failed(DOING))?.token);
+    nodes.retain(|node| node.state != NodeState::Down);
+    ports::check_pacemakers(server, &nodes)?;
+    server.ask::<()>(&Step::Join { token })?;
+    server.inspect()
+}
+
+/// Records how a node was reached, for `pm cluster upgrade`.
+fn remember(url: &str, server: &Server<'_>) -> Result<(), CommandError> {
+    let mut logins = Logins::load()?;
+    if let Some((login, node)) = logins.get_mut(url).zip(server.facts.node.as_ref()) {
+        login
+            .machines
+            .insert(node.id.0, server.destination().cloned());
+        logins.save()?;
+    }
+    Ok(())
+}
+
+/// Waits until the pacemakers among the servers are in the group, and vote if their number allows it.
+async fn wait_for_pacemakers(
+    connection: &Connection,
+    servers: &[Server<'_>],
+) -> Result<(), CommandError> {
+    let nodes = servers
+        .iter()
+        .filter_map(|server| server.facts.node.as_ref());
+    let own: Vec<_> = nodes
+        .filter(|node| node.is_pacemaker())
+        .map(|node| node.id)
+        .collect();
+    let deadline = Instant::now() + GROUP_PATIENCE;
+    loop {
+        let status = connection.client.cluster_status().await;
+        let mut status = status.map_err(connection.failed(DOING))?;
+        status
+            .members
+            .retain(|member| member.part != MemberPart::Joining || own.contains(&member.node));
+        let waiting = status
+            .members
+            .iter()
+            .filter(|member| member.part != MemberPart::Voter)
+            .count();
+        let mut members = status
+            .members
+            .iter()
+            .filter(|member| own.contains(&member.node));
+        let are_in =
+            members.all(|member| member.is_reachable && member.part != MemberPart::Joining);
+        // With an even number of pacemakers, one stands by.
+        if are_in && waiting <= 1 - status.members.len() % 2 {
+            break;
+        }
+        if Instant::now() >= deadline {
+            let why = format!(
+                "the pacemakers did not form a group in time.\n{}",
+                status.problems.join("\n")
+            );
+            return Err(CommandError::new(code::PROBLEMS, DOING, why)
+                .next("`pm cluster status` shows their state"));
+        }
+        tokio::time::sleep_until(Instant::now() + POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Prints what each server's administrator should install.
+fn advise_on_software(servers: &[Server<'_>], progress: &Progress) {
+    for server in servers {
+        for (package, purpose) in &server.facts.missing {
+            progress.line(&format!(
+                "notice: install the package {package} on {server}, for {purpose}"
+            ));
+        }
+    }
+    for server in servers.iter().filter(|server| !server.is_up_to_date()) {
+        let version = server.facts.program.version.as_deref().unwrap_or("unknown");
+        progress.line(&format!(
+            "notice: {server} keeps its pm ({version}); `pm cluster upgrade` installs this one ({VERSION})"
+        ));
+    }
+}

@@ -1,0 +1,202 @@
+//! Checks the ports of servers, and prints the lines for firewalls and for a web server that has port 80.
+
+use std::collections::BTreeSet;
+
+use agent::Endpoint;
+use common::node::{Node, NodeState, Role};
+
+use super::DOING;
+use super::server::Server;
+use crate::commands::machine::firewall::{Firewall, blocked};
+use crate::commands::machine::{NodeFacts, Step};
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+use crate::terminal::progress::Progress;
+
+/// Fails if this machine cannot reach a server's API.
+pub(super) async fn check_api(server: &Server<'_>, node: &NodeFacts) -> Result<(), CommandError> {
+    let port = node.api_port;
+    if blocked(vec![(server.host().to_owned(), port)])
+        .await
+        .is_empty()
+    {
+        return Ok(());
+    }
+    let commands = [(port, port)]
+        .into_iter()
+        .chain(public_ports(node).into_iter().map(|port| (port, port)));
+    let commands = commands.map(|ports| server.facts.firewall.opening(ports, None));
+    Err(firewall_error(&[format!(
+        "A firewall blocks port {port} of {server}. Open it and the public ports there:\n{}",
+        indented(commands)
+    )]))
+}
+
+/// Fails if a server that is about to join cannot reach the pacemakers.
+pub(super) fn check_pacemakers(
+    server: &Server<'_>,
+    pacemakers: &[Node],
+) -> Result<(), CommandError> {
+    let addresses = pacemakers.iter().filter_map(api_of).collect();
+    let closed: Vec<(String, u16)> = server.ask(&Step::Probe { addresses })?;
+    let from = &server.facts.address;
+    let lines = closed.iter().map(|(host, port)| {
+        format!("{server} cannot reach port {port} of {host}. Allow it from {from} in the firewall there.")
+    });
+    let lines: Vec<String> = lines.collect();
+    if lines.is_empty() {
+        Ok(())
+    } else {
+        Err(firewall_error(&lines))
+    }
+}
+
+/// Fails unless the servers reach the API and the instances of every node.
+pub(super) async fn check_between(
+    connection: &Connection,
+    servers: &[Server<'_>],
+    lost: &BTreeSet<u64>,
+) -> Result<(), CommandError> {
+    let mut nodes = connection
+        .client
+        .nodes()
+        .await
+        .map_err(connection.failed(DOING))?;
+    nodes.retain(|node| !lost.contains(&node.id.0));
+    let mut lines = Vec::new();
+    for node in nodes.iter().filter(|_| nodes.len() > 1) {
+        let known = servers.iter().find_map(|server| {
+            Some((
+                server,
+                server.facts.node.as_ref().filter(|one| one.id == node.id)?,
+            ))
+        });
+        if known.is_none() && node.state == NodeState::Down {
+            continue;
+        }
+        let (first, last) = known.map_or_else(
+            || heart::config::DEFAULT_PORTS.into_inner(),
+            |(_, facts)| facts.instance_ports,
+        );
+        let firewall = known.map_or(&Firewall::Elsewhere, |(server, _)| &server.facts.firewall);
+        let has_heart = node.description.roles.contains(&Role::Heart);
+        let instances = has_heart.then(|| (node.description.address.to_string(), last));
+        let addresses: Vec<_> = api_of(node).into_iter().chain(instances).collect();
+        let mut commands = Vec::new();
+        for other in servers
+            .iter()
+            .filter(|one| one.facts.node.as_ref().is_some_and(|one| one.id != node.id))
+        {
+            let closed: Vec<(String, u16)> = other.ask(&Step::Probe {
+                addresses: addresses.clone(),
+            })?;
+            let ranges = closed
+                .iter()
+                .map(|(_, port)| (if *port == last { first } else { *port }, *port));
+            commands
+                .extend(ranges.map(|ports| firewall.opening(ports, Some(&other.facts.address))));
+        }
+        if !commands.is_empty() {
+            let name = known.map_or_else(
+                || node.description.name.clone(),
+                |(server, _)| server.to_string(),
+            );
+            lines.push(format!(
+                "A firewall keeps other machines from {name}. Open it there:\n{}",
+                indented(commands)
+            ));
+        }
+    }
+    if lines.is_empty() {
+        Ok(())
+    } else {
+        Err(firewall_error(&lines))
+    }
+}
+
+/// Prints what visitors need before they can reach each server.
+pub(super) async fn advise(servers: &[Server<'_>], hostname: &str, progress: &Progress) {
+    for server in servers {
+        let Some(node) = &server.facts.node else {
+            continue;
+        };
+        let firewall = &server.facts.firewall;
+        let mut closed: Vec<_> = public_ports(node)
+            .into_iter()
+            .map(|port| (server.host().to_owned(), port))
+            .collect();
+        let mut finding = "has a firewall. Unless these ports are open, run";
+        // A machine's connections to itself do not pass its firewall.
+        if server.destination().is_some() || *firewall == Firewall::Elsewhere {
+            (closed, finding) = (
+                blocked(closed).await,
+                "is behind a firewall that blocks visitors. Run there",
+            );
+        }
+        if !closed.is_empty() {
+            let commands = closed
+                .iter()
+                .map(|(_, port)| firewall.opening((*port, *port), None));
+            progress.line(&format!(
+                "notice: {server} {finding}:\n{}",
+                indented(commands)
+            ));
+        }
+        if node.roles.contains(&Role::Router) && node.http_port != 80 {
+            let port = node.http_port;
+            progress.line(&format!(
+                "notice: the router of {server} uses port {port}. If nginx has port 80, add this to its configuration:\n{}",
+                indented(nginx(hostname, port).lines().map(str::to_owned))
+            ));
+        }
+    }
+}
+
+fn public_ports(node: &NodeFacts) -> Vec<u16> {
+    let ssh = node.ssh_port.filter(|_| node.is_pacemaker());
+    node.router_ports().into_iter().chain(ssh).collect()
+}
+
+/// The configuration with which nginx forwards the cluster's hostnames to the router.
+fn nginx(hostname: &str, port: u16) -> String {
+    format!(
+        "server {{
+    listen 80;
+    server_name .{hostname};  # and the domains of your applications
+    client_max_body_size 0;
+    location / {{
+        proxy_pass http://127.0.0.1:{port};
+        proxy_http_version 1.1;
+        proxy_buffering off;
+        proxy_request_buffering off;
+        proxy_set_header Host $http_host;
+        proxy_set_header Upgrade $http_upgrade;
+        proxy_set_header Connection $http_connection;
+        proxy_set_header Forwarded \"\";
+        proxy_set_header X-Forwarded-For $remote_addr;
+        proxy_set_header X-Forwarded-Host $http_host;
+        proxy_set_header X-Forwarded-Port $server_port;
+        proxy_set_header X-Forwarded-Proto $scheme;
+    }}
+}}"
+    )
+}
+
+/// The host and port of a node's API.
+pub(super) fn api_of(node: &Node) -> Option<(String, u16)> {
+    let Endpoint { host, port } = node.description.api.parse().ok()?;
+    Some((host, port))
+}
+
+fn indented(lines: impl IntoIterator<Item = String>) -> String {
+    let lines: Vec<String> = lines
+        .into_iter()
+        .map(|line| format!("    {line}"))
+        .collect();
+    lines.join("\n")
+}
+
+fn firewall_error(findings: &[String]) -> CommandError {
+    CommandError::new(code::UNREACHABLE, DOING, findings.join("\n"))
+        .next("open the ports, and run this command again")
+}

@@ -1,0 +1,162 @@
+//! Restores the services of a restored cluster, each from the newest data that works.
+//!
+//! The old cluster went on after its backup. So the bucket may have newer backups than the state knows, and may have
+//! lost the ones that it knows.
+
+use common::api::applications::ServiceView;
+use common::api::buckets::{ADOPT, AdoptRequest, UNKNOWN, UnknownBackup};
+use common::api::services::RestoreRequest;
+use common::api::{ApplicationView, NoQuery};
+use common::time::Timestamp;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+
+use super::DOING;
+use crate::commands::service::backup::ServiceRef;
+use crate::commands::service::restore::RestoreTarget;
+use crate::commands::service::{describe_restore, follow_order, order_restore};
+use crate::connection::{Connection, idempotency_key};
+use crate::error::{CommandError, code};
+use crate::terminal::suggestion::typed_application;
+
+/// How the name of an object begins that belongs to an archive, and is no backup by itself.
+const ARCHIVE_PART: &str = "0-";
+/// The restores that are followed at once. The cluster decides how many of them run.
+const AT_ONCE: usize = 16;
+
+/// A service whose data was on a lost machine.
+struct LostService<'a> {
+    connection: &'a Connection,
+    application: &'a ApplicationView,
+    service: &'a ServiceView,
+}
+
+/// Restores every service whose data is missing, in a cluster whose backup was `made` then. Returns false if one could
+/// not be restored.
+pub(super) async fn restore_missing(
+    connection: &Connection,
+    made: Timestamp,
+) -> Result<bool, CommandError> {
+    let client = &connection.client;
+    let found = tokio::try_join!(
+        client.applications(None, None),
+        client.get(&UNKNOWN, (), &NoQuery {})
+    );
+    let (applications, mut newer) = found.map_err(connection.failed(DOING))?;
+    newer.unknown.retain(|backup| backup.at > made);
+    for failure in &newer.failures {
+        connection.progress.line(&format!("notice: {failure}"));
+    }
+    let lost = applications.iter().flat_map(|application| {
+        let services = application
+            .services
+            .iter()
+            .filter(|service| service.of.is_none() && service.missing.is_some());
+        services.map(move |service| LostService {
+            connection,
+            application,
+            service,
+        })
+    });
+    let restores = stream::iter(lost).map(async |lost| {
+        let restored = lost.restore(&newer.unknown).await?;
+        let (typed, name) = (typed_application(lost.application), &lost.service.name);
+        connection.progress.line(&match &restored {
+            Some(service) => describe_restore(lost.application, service),
+            None => format!(
+                "could not restore `{name}`: `pm service show {typed} {name}` says what you can do"
+            ),
+        });
+        Ok::<_, CommandError>(restored.is_some())
+    });
+    let outcomes: Vec<bool> = restores.buffer_unordered(AT_ONCE).try_collect().await?;
+    Ok(!outcomes.contains(&false))
+}
+
+impl LostService<'_> {
+    /// Adopts the newest of the `unknown` backups, and lets the cluster choose. If that fails, tries each backup.
+    async fn restore(
+        &self,
+        unknown: &[UnknownBackup],
+    ) -> Result<Option<ServiceView>, CommandError> {
+        let (connection, application, name) =
+            (self.connection, self.application, &self.service.name);
+        let action = format!("restore `{name}` of `{}`", application.name);
+        let folder = format!("/{}/{}/{name}/", application.workspace, application.name);
+        let newest = unknown.iter().find(|backup| {
+            backup
+                .object
+                .split_once(&folder)
+                .is_some_and(|(_, file)| !file.starts_with(ARCHIVE_PART))
+        });
+        let adopted = match newest {
+            Some(backup) => self.report(self.adopt(backup, &action).await)?,
+            None => None,
+        };
+        let numbers = adopted
+            .as_ref()
+            .unwrap_or(self.service)
+            .sources()
+            .filter_map(|copy| copy.backup);
+        for backup in [None].into_iter().chain(numbers.map(Some)) {
+            let request = RestoreRequest {
+                backup,
+                ..RestoreRequest::default()
+            };
+            let target = RestoreTarget {
+                application,
+                service: name,
+            };
+            let outcome = order_restore(connection, target, &request, &action).await;
+            // Only a source that the cluster has tried in vain justifies older data. After other errors, users try again.
+            let is_unusable = outcome
+                .as_ref()
+                .is_err_and(|error| error.code == code::FAILED);
+            let restored = self.report(outcome)?;
+            if !is_unusable {
+                return Ok(restored);
+            }
+        }
+        Ok(None)
+    }
+
+    async fn adopt(
+        &self,
+        backup: &UnknownBackup,
+        action: &str,
+    ) -> Result<ServiceView, CommandError> {
+        let request = AdoptRequest {
+            application: self.application.id,
+            service: self.service.name.clone(),
+            object: backup.object.clone(),
+        };
+        let accepted = self
+            .connection
+            .client
+            .change(&ADOPT, (), &request, Some(&idempotency_key()?))
+            .await;
+        let accepted = accepted.map_err(self.connection.failed(action))?;
+        follow_order(
+            self.connection,
+            ServiceRef::new(request.application, &request.service),
+            accepted,
+            action,
+        )
+        .await
+    }
+
+    /// Prints a failure, so that the next source can be tried. Only Ctrl-C ends the whole restore.
+    fn report(
+        &self,
+        outcome: Result<ServiceView, CommandError>,
+    ) -> Result<Option<ServiceView>, CommandError> {
+        match outcome {
+            Err(error) if error.code != "interrupted" => {
+                self.connection
+                    .progress
+                    .line(&format!("notice: could not {}: {}", error.doing, error.why));
+                Ok(None)
+            }
+            outcome => outcome.map(Some),
+        }
+    }
+}

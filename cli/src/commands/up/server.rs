@@ -1,0 +1,295 @@
+//! Reaches a server with the system's `ssh`, or this machine directly, and runs `pm machine` there as root.
+//!
+//! Using `ssh` itself keeps the user's keys, agent, jump hosts and known hosts. Its shell only sees fixed scripts.
+
+use std::fmt;
+use std::fs::File;
+use std::io::{self, Read, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use common::digest::Digest;
+use common::launch::quoted;
+use common::size::ByteSize;
+use serde::de::DeserializeOwned;
+use tempfile::TempDir;
+
+use crate::commands::machine::service::{PROGRAMS, UPLOADED};
+use crate::commands::machine::{MachineFacts, Step, StepError};
+use crate::error::{CommandError, code};
+use crate::terminal::progress::Progress;
+
+/// The environment on a server. The caller's variables must not configure its node.
+const ENVIRONMENT: &str =
+    "env -i HOME=/root PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// This program, even if its file is replaced in the meantime.
+const OWN_PROGRAM: &str = "/proc/self/exe";
+/// The exit code with which `ssh` reports its own failures.
+const SSH_FAILED: i32 = 255;
+
+/// Brings this program to servers.
+pub(super) struct Uploader {
+    /// The SHA-256 of this program.
+    digest: Digest,
+    ssh_config: Option<PathBuf>,
+    /// The sockets of shared connections, so that `ssh` asks for a password only once.
+    sockets: TempDir,
+}
+
+/// The way to a machine.
+struct Shell<'a> {
+    uploader: &'a Uploader,
+    /// None for this machine.
+    destination: Option<String>,
+    /// What makes a command run as root.
+    sudo: &'static str,
+}
+
+/// A machine that has this program.
+pub(super) struct Server<'a> {
+    shell: Shell<'a>,
+    /// The path of this program there.
+    program: PathBuf,
+    /// The host that `ssh` connects to.
+    host: Option<String>,
+    pub(super) facts: MachineFacts,
+}
+
+impl Uploader {
+    pub(super) fn new(ssh_config: Option<PathBuf>) -> Result<Self, CommandError> {
+        let failed = |error| CommandError::file("prepare the upload of pm", &error);
+        Ok(Self {
+            digest: Digest::of(&std::fs::read(OWN_PROGRAM).map_err(failed)?),
+            ssh_config,
+            // Not in TMPDIR, because the path of a socket must be short.
+            sockets: tempfile::tempdir_in("/tmp").map_err(failed)?,
+        })
+    }
+
+    /// Connects to a machine, uploads this program unless it is there, and inspects the machine.
+    pub(super) fn reach(
+        &self,
+        destination: Option<String>,
+        progress: &Progress,
+    ) -> Result<Server<'_>, CommandError> {
+        let mut shell = Shell {
+            uploader: self,
+            destination,
+            sudo: "",
+        };
+        let doing = format!("install pm on {shell}");
+        let files = format!("{} {UPLOADED}", PROGRAMS.join(" "));
+        let script = format!(
+            "echo; echo system $(uname -sm); echo user $(id -u); sha256sum {files} 2>/dev/null; true"
+        );
+        let found = shell.run(&script, io::empty(), &doing)?;
+        let value = |label: &str| {
+            found
+                .lines()
+                .find_map(|line| Some(line.strip_prefix(label)?.trim()))
+        };
+        let (theirs, ours) = (
+            value("system").unwrap_or_default(),
+            format!("Linux {}", std::env::consts::ARCH),
+        );
+        if theirs != ours {
+            let why = format!("it runs {theirs}, but this pm is for {ours}");
+            return Err(CommandError::new(code::FAILED, doing, why)
+                .next("install pm there, and run it on the server itself"));
+        }
+        if value("user") != Some("0") {
+            shell.sudo = if shell.destination.is_some() {
+                "sudo -n "
+            } else {
+                "sudo "
+            };
+        }
+        let program = match value(self.digest.as_str()) {
+            Some(path) => path.into(),
+            None => self.upload(&shell, progress, &doing)?,
+        };
+        Ok(Server {
+            facts: shell.ask(&program, &Step::Inspect, io::empty())?,
+            host: shell.host(),
+            shell,
+            program,
+        })
+    }
+
+    fn upload(
+        &self,
+        shell: &Shell<'_>,
+        progress: &Progress,
+        doing: &str,
+    ) -> Result<PathBuf, CommandError> {
+        let program = File::open(OWN_PROGRAM).map_err(|error| CommandError::file(doing, &error))?;
+        let size = program.metadata().map_or(0, |file| file.len());
+        progress.line(&format!("{shell}: uploading pm ({})", ByteSize(size)));
+        let script = format!(
+            "set -e; umask 022; file={UPLOADED}; mkdir -p ${{file%/*}}; cat >$file.partial; \
+             echo {}'  '$file.partial | sha256sum --check --quiet; chmod 755 $file.partial; mv $file.partial $file",
+            self.digest
+        );
+        shell.run(&script, program, doing)?;
+        Ok(UPLOADED.into())
+    }
+}
+
+impl Shell<'_> {
+    fn ssh(&self, options: &[&str], destination: &str) -> Command {
+        let mut command = Command::new("ssh");
+        if let Some(config) = &self.uploader.ssh_config {
+            command.arg("-F").arg(config);
+        }
+        let socket = self.uploader.sockets.path().join("%C");
+        command
+            .arg("-S")
+            .arg(socket)
+            .args(["-oControlMaster=auto", "-oControlPersist=120"]);
+        command.args(["-T", "-oConnectTimeout=20", "-oServerAliveInterval=15"]);
+        command.args(options).arg("--").arg(destination);
+        command
+    }
+
+    /// The host behind an alias of the user's configuration.
+    fn host(&self) -> Option<String> {
+        let settings = self
+            .ssh(&["-G"], self.destination.as_ref()?)
+            .output()
+            .ok()?;
+        let settings = String::from_utf8_lossy(&settings.stdout);
+        settings
+            .lines()
+            .find_map(|line| Some(line.strip_prefix("hostname ")?.to_owned()))
+    }
+
+    /// Runs a script, and returns its output. Its errors, and those of `ssh` and `sudo`, go straight to the user.
+    fn run(&self, script: &str, mut input: impl Read, doing: &str) -> Result<String, CommandError> {
+        let line = format!("{}{ENVIRONMENT} sh -c {}", self.sudo, quoted(script));
+        let mut command = match &self.destination {
+            Some(destination) => self.ssh(&[], destination),
+            None => Command::new("sh"),
+        };
+        command
+            .args(self.destination.is_none().then_some("-c"))
+            .arg(line);
+        let program = command.get_program().display().to_string();
+        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+        let mut child = child.map_err(|error| {
+            CommandError::new(
+                code::FILE,
+                doing,
+                format!("could not start {program}: {error}"),
+            )
+        })?;
+        let sent = child
+            .stdin
+            .take()
+            .map(|mut pipe| io::copy(&mut input, &mut pipe).and_then(|_| pipe.flush()));
+        let output = child
+            .wait_with_output()
+            .map_err(|error| CommandError::file(doing, &error))?;
+        match (output.status.code(), sent) {
+            // A step that fails early does not read all of its input, and says why.
+            (_, Some(Err(error))) if error.kind() != io::ErrorKind::BrokenPipe => Err(CommandError::file(doing, &error)),
+            (Some(0), _) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+            (Some(SSH_FAILED), _) => Err(CommandError::new(code::UNREACHABLE, doing, "ssh failed; its own message is above")
+                .next(format!("check that `ssh {self}` works, and run this command again"))),
+            _ => Err(CommandError::new(code::FAILED, doing, "a command failed there; its own message is above").next(
+                "the user must be root, or allowed to use sudo without a password. If GLIBC is named, use a pm from `scripts/release`",
+            )),
+        }
+    }
+
+    fn ask<T: DeserializeOwned>(
+        &self,
+        program: &Path,
+        step: &Step,
+        more: impl Read,
+    ) -> Result<T, CommandError> {
+        let doing = format!("run pm on {self}");
+        let request = format!("{}\n", serde_json::json!(step));
+        let script = format!("exec {} machine", quoted(&program.to_string_lossy()));
+        let output = self.run(&script, request.as_bytes().chain(more), &doing)?;
+        let response: Result<T, StepError> =
+            serde_json::from_str(output.lines().last().unwrap_or_default()).map_err(|_| {
+                CommandError::new(code::FAILED, doing, "its response is incomplete")
+            })?;
+        response.map_err(
+            |StepError {
+                 code,
+                 doing,
+                 why,
+                 next,
+             }| {
+                let mut error =
+                    CommandError::new(&code, format!("{doing} on {self}"), why.trim_end());
+                error.next = next;
+                error
+            },
+        )
+    }
+}
+
+impl Drop for Shell<'_> {
+    fn drop(&mut self) {
+        if let Some(destination) = &self.destination {
+            // If this fails, the shared connection ends by itself.
+            drop(self.ssh(&["-O", "exit"], destination).output());
+        }
+    }
+}
+
+impl Server<'_> {
+    /// Carries out a step there.
+    pub(super) fn ask<T: DeserializeOwned>(&self, step: &Step) -> Result<T, CommandError> {
+        self.ask_with(step, io::empty())
+    }
+
+    /// The same for a step that reads more input.
+    pub(super) fn ask_with<T: DeserializeOwned>(
+        &self,
+        step: &Step,
+        more: impl Read,
+    ) -> Result<T, CommandError> {
+        self.shell.ask(&self.program, step, more)
+    }
+
+    /// Updates the facts.
+    pub(super) fn inspect(&mut self) -> Result<(), CommandError> {
+        self.facts = self.ask(&Step::Inspect)?;
+        Ok(())
+    }
+
+    pub(super) fn install(&mut self) -> Result<(), CommandError> {
+        self.program = self.ask(&Step::Install)?;
+        Ok(())
+    }
+
+    /// True if its agent runs this very program.
+    pub(super) fn is_up_to_date(&self) -> bool {
+        self.facts.program.is_this
+    }
+
+    /// The argument of `ssh`; none for this machine.
+    pub(super) fn destination(&self) -> Option<&String> {
+        self.shell.destination.as_ref()
+    }
+
+    /// The address or name at which the user reaches it, which behind NAT is not its own.
+    pub(super) fn host(&self) -> &str {
+        self.host.as_ref().unwrap_or(&self.facts.address)
+    }
+}
+
+impl fmt::Display for Shell<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.destination.as_deref().unwrap_or("this machine"))
+    }
+}
+
+impl fmt::Display for Server<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.shell.fmt(f)
+    }
+}

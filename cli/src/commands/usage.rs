@@ -1,0 +1,111 @@
+//! `pm workspace usage`: shows what applications and workspaces have used in a month.
+
+use clap::Args;
+use common::api::usage::{Consumption, MonthlyUsage, USAGE, UsageQuery};
+
+use crate::connection::Connection;
+use crate::error::CommandError;
+use crate::terminal::output::table;
+
+/// The columns of the table, and of the CSV.
+const HEAD: [&str; 6] = [
+    "WORKSPACE",
+    "APPLICATION",
+    "CPU HOURS",
+    "MEMORY GIB-HOURS",
+    "DISK GIB-HOURS",
+    "REQUESTS",
+];
+const CSV_HEAD: &str =
+    "month,workspace,application,cpu_hours,memory_gib_hours,disk_gib_hours,requests\n";
+
+const HOUR_MS: u64 = 3_600_000;
+const GIB_HOUR_KIB_MINUTES: u64 = 60 << 20;
+
+/// Arguments of `pm workspace usage`.
+#[derive(Debug, Args)]
+pub(crate) struct UsageArguments {
+    /// The month in UTC, such as 2026-11 [default: the current one].
+    #[arg(long, value_name = "MONTH", num_args = 0..=1, default_missing_value = "")]
+    month: Option<String>,
+    /// Print one line of CSV for each application.
+    #[arg(long)]
+    csv: bool,
+}
+
+pub(crate) async fn run(
+    connection: &Connection,
+    arguments: &UsageArguments,
+) -> Result<(), CommandError> {
+    let query = UsageQuery {
+        month: arguments.month.clone().filter(|month| !month.is_empty()),
+    };
+    let usage = connection.client.get(&USAGE, (), &query).await;
+    let usage = usage.map_err(connection.failed("read the usage"))?;
+    connection
+        .output
+        .result(&usage, if arguments.csv { csv } else { in_words })
+}
+
+/// Names contain neither commas nor quotes, and cannot begin a formula.
+fn csv(
+    MonthlyUsage {
+        month,
+        applications,
+    }: &MonthlyUsage,
+) -> String {
+    let lines = applications.iter().map(|one| {
+        format!(
+            "{month},{}\n",
+            row([one.workspace.as_str(), one.name.as_str()], one.used, 6).join(",")
+        )
+    });
+    [CSV_HEAD.to_owned()].into_iter().chain(lines).collect()
+}
+
+fn in_words(
+    MonthlyUsage {
+        month,
+        applications,
+    }: &MonthlyUsage,
+) -> String {
+    if applications.is_empty() {
+        return format!("No usage is recorded for {month}.");
+    }
+    let mut rows = Vec::new();
+    for workspace in applications.chunk_by(|one, other| one.workspace == other.workspace) {
+        let mut total = Consumption::default();
+        for one in workspace {
+            total.add(one.used);
+            rows.push(row(
+                [one.workspace.as_str(), one.name.as_str()],
+                one.used,
+                2,
+            ));
+        }
+        rows.push(row([workspace[0].workspace.as_str(), "(all)"], total, 2));
+    }
+    format!("Usage in {month}:\n{}", table(&HEAD, rows))
+}
+
+fn row(names: [&str; 2], used: Consumption, decimals: u32) -> Vec<String> {
+    let amounts = [
+        (used.cpu_ms, HOUR_MS),
+        (used.memory_kib_minutes, GIB_HOUR_KIB_MINUTES),
+        (used.disk_kib_minutes, GIB_HOUR_KIB_MINUTES),
+    ];
+    let amounts = amounts.map(|(amount, unit)| {
+        format!(
+            "{}.{:02$}",
+            amount / unit,
+            amount % unit * 10_u64.pow(decimals) / unit,
+            decimals as usize
+        )
+    });
+    names
+        .map(str::to_owned)
+        .into_iter()
+        .chain(amounts)
+        .chain([used.requests.to_string()])
+        .collect()
+}

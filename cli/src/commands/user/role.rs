@@ -1,0 +1,98 @@
+//! `pm user role`: gives a role to a person or a group, or takes it away.
+
+use clap::Args;
+use common::api::users::{SET_ROLE, SetRole};
+use common::id::{ApplicationName, WorkspaceStub};
+use common::rights::UserRole;
+use common::user::{PersonName, PersonNameError};
+
+use crate::connection::Connection;
+use crate::error::CommandError;
+
+/// What each role may do.
+pub(super) const ROLES_HELP: &str = "\
+Roles, each with the rights of those above it:
+  viewer     see states, logs and explanations
+  developer  deploy, scale, restart, run crons
+  operator   delete applications, create workspaces, drain and remove machines
+  admin      invite people, create tokens, add machines";
+
+/// Arguments of `pm user role`.
+#[derive(Debug, Args)]
+#[command(after_long_help = ROLES_HELP)]
+pub(crate) struct RoleArguments {
+    /// A person, or a group of the provider as `group:NAME`.
+    #[arg(value_name = "NAME|group:NAME")]
+    whose: RoleSubject,
+    /// The role: `viewer`, `developer`, `operator` or `admin`; `none` takes it away.
+    #[arg(value_parser = role)]
+    role: RoleArgument,
+    /// Only for this application, in the workspace that `--workspace` names.
+    #[arg(long, value_name = "APP", conflicts_with = "within")]
+    app: Option<ApplicationName>,
+    /// Only for this workspace, with all its present and future applications.
+    #[arg(long = "in", value_name = "WORKSPACE")]
+    within: Option<WorkspaceStub>,
+}
+
+/// A person or a group that has roles.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum RoleSubject {
+    Person(PersonName),
+    /// Everybody in this group of the provider.
+    Group(String),
+}
+
+impl std::str::FromStr for RoleSubject {
+    type Err = PersonNameError;
+
+    fn from_str(text: &str) -> Result<Self, PersonNameError> {
+        match text.strip_prefix("group:") {
+            Some(group) => Ok(Self::Group(group.to_owned())),
+            None => text.parse().map(Self::Person),
+        }
+    }
+}
+
+/// A role, or `none`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RoleArgument(pub(crate) Option<UserRole>);
+
+fn role(text: &str) -> Result<RoleArgument, String> {
+    if text.eq_ignore_ascii_case("none") {
+        return Ok(RoleArgument(None));
+    }
+    let role: Result<UserRole, _> = text.parse();
+    role.map(|role| RoleArgument(Some(role)))
+        .map_err(|error| format!("{error}; `none` removes a role"))
+}
+
+pub(super) async fn run(
+    connection: &Connection,
+    arguments: &RoleArguments,
+) -> Result<(), CommandError> {
+    let (person, group, name) = match &arguments.whose {
+        RoleSubject::Person(name) => (Some(name.clone()), None, name.to_string()),
+        RoleSubject::Group(name) => (None, Some(name.clone()), format!("group:{name}")),
+    };
+    let request = SetRole {
+        person,
+        group,
+        role: arguments.role.0,
+        workspace: arguments.within.clone(),
+        application: connection.application_id(arguments.app.as_ref()).await?,
+    };
+    let doing = format!("change the role of `{name}`");
+    connection.change(&SET_ROLE, (), &request, &doing).await?;
+    connection.output.result(&request, |request| {
+        let place = match (&arguments.app, &arguments.within) {
+            (Some(application), _) => format!("`{application}`"),
+            (None, Some(workspace)) => format!("workspace `{workspace}`"),
+            (None, None) => "the whole cluster".to_owned(),
+        };
+        match request.role {
+            Some(role) => format!("`{name}` has the role `{role}` for {place}."),
+            None => format!("`{name}` has no role of its own for {place} now."),
+        }
+    })
+}

@@ -1,0 +1,238 @@
+//! `pm workspace`: manages workspaces and their limits.
+
+mod change;
+
+use agent::NodeTag;
+use clap::{Args, Subcommand};
+use common::api::workspaces::{DELETE, LIMIT, QUOTA, QuotaView, WorkspaceChange};
+use common::api::{CreateWorkspace, NoQuery};
+use common::id::WorkspaceStub;
+use common::manifest::quantity::memory_bytes;
+use common::workspace::WorkspaceLimits;
+use indicatif::BinaryBytes;
+
+use crate::connection::{Connection, idempotency_key};
+use crate::error::{CommandError, code};
+use crate::terminal::output::table;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum WorkspaceVerb {
+    /// List the workspaces.
+    List,
+    /// Create a workspace.
+    Create(CreateArguments),
+    /// Change the variables, tags and policy of a workspace, and show them.
+    Set(change::SetArguments),
+    /// Delete a workspace that has no applications.
+    Delete {
+        /// The workspace's stub.
+        stub: WorkspaceStub,
+    },
+    /// Limit what the applications of a workspace may use together, and show what they use.
+    Limit(LimitArguments),
+}
+
+/// Arguments of `pm workspace create`.
+#[derive(Debug, Args)]
+pub(crate) struct CreateArguments {
+    /// The workspace's name in hostnames and on the command line.
+    stub: WorkspaceStub,
+    /// The display name [default: the stub].
+    #[arg(long)]
+    name: Option<String>,
+    /// A tag that applications see in PM_METADATA; may be repeated.
+    #[arg(long = "tag", value_name = "KEY=VALUE")]
+    tags: Vec<NodeTag>,
+    /// Start with the limits, variables and policy of another workspace, or of `free`: three instances, no custom
+    /// domains, sleep after six hours, and deletion after 30 days.
+    #[arg(long, value_name = "WORKSPACE")]
+    like: Option<WorkspaceStub>,
+}
+
+/// Arguments of `pm workspace limit`.
+#[derive(Debug, Args)]
+pub(crate) struct LimitArguments {
+    /// The workspace's stub.
+    stub: WorkspaceStub,
+    /// The maximum number of instances, or `none`.
+    #[arg(long, value_name = "N")]
+    instances: Option<Limit>,
+    /// The maximum sum of `limits.memory` over all instances, such as 16GiB, or `none`.
+    #[arg(long, value_name = "SIZE")]
+    memory: Option<Limit>,
+    /// The maximum number of services, or `none`.
+    #[arg(long, value_name = "N")]
+    services: Option<Limit>,
+}
+
+/// A number, a size, or `none`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Limit(pub(crate) Option<u64>);
+
+impl std::str::FromStr for Limit {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let text = text.trim();
+        if text.eq_ignore_ascii_case("none") {
+            return Ok(Self(None));
+        }
+        memory_bytes(text)
+            .map(|number| Self(Some(number)))
+            .ok_or_else(|| format!("`{text}` is not a limit: write a number such as 20, a size such as 16GiB, or `none`"))
+    }
+}
+
+pub(crate) async fn run(connection: &Connection, verb: &WorkspaceVerb) -> Result<(), CommandError> {
+    match verb {
+        WorkspaceVerb::List => list(connection).await,
+        WorkspaceVerb::Create(arguments) => create(connection, arguments).await,
+        WorkspaceVerb::Set(arguments) => set(connection, arguments).await,
+        WorkspaceVerb::Delete { stub } => delete(connection, stub).await,
+        WorkspaceVerb::Limit(arguments) => limit(connection, arguments).await,
+    }
+}
+
+async fn list(connection: &Connection) -> Result<(), CommandError> {
+    let workspaces = connection
+        .client
+        .workspaces()
+        .await
+        .map_err(connection.failed("list the workspaces"))?;
+    connection.output.result(&workspaces, |workspaces| {
+        let rows = workspaces.iter().map(|workspace| {
+            vec![
+                workspace.stub.to_string(),
+                workspace.name.clone(),
+                serde_json::to_string(&workspace.tags).unwrap_or_default(),
+            ]
+        });
+        table(&["WORKSPACE", "NAME", "TAGS"], rows)
+    })
+}
+
+async fn set(
+    connection: &Connection,
+    arguments: &change::SetArguments,
+) -> Result<(), CommandError> {
+    let stub = &arguments.stub;
+    let wanted = arguments.change(&change::find(connection, stub).await?.policy);
+    if wanted != WorkspaceChange::default() {
+        change::send(connection, stub, &wanted).await?;
+        connection
+            .progress
+            .line("Each application gets this with its next deployment or restart.");
+    }
+    connection
+        .output
+        .result(&change::find(connection, stub).await?, change::in_words)
+}
+
+async fn create(connection: &Connection, arguments: &CreateArguments) -> Result<(), CommandError> {
+    let (stub, name) = (&arguments.stub, arguments.name.as_deref());
+    let tags = arguments
+        .tags
+        .iter()
+        .map(|tag| (tag.key.clone(), tag.value.clone()))
+        .collect();
+    let mut model = None;
+    if let Some(like) = &arguments.like {
+        // Creating is repeatable, but must not let the applications of an existing workspace expire.
+        if change::find(connection, stub).await.is_ok() {
+            let error = CommandError::new(
+                code::FAILED,
+                format!("create workspace `{stub}`"),
+                "it already exists",
+            );
+            return Err(error.next("change it with `pm workspace set` and `pm workspace limit`"));
+        }
+        model = Some(change::like(connection, like).await?);
+    }
+    let mut workspace = connection
+        .client
+        .create_workspace(
+            &CreateWorkspace {
+                name: name.unwrap_or(stub.as_str()).to_owned(),
+                stub: stub.clone(),
+                tags,
+            },
+            &idempotency_key()?,
+        )
+        .await
+        .map_err(connection.failed(format!("create workspace `{stub}`")))?;
+    if let Some((limits, wanted)) = model {
+        connection
+            .change(
+                &LIMIT,
+                stub.clone(),
+                &limits,
+                &format!("limit the new workspace `{stub}`"),
+            )
+            .await?;
+        change::send(connection, stub, &wanted).await?;
+        workspace = change::find(connection, stub).await?;
+    }
+    connection.output.result(&workspace, |workspace| {
+        format!(
+            "Created workspace `{}`; `pm --workspace {0} deploy DIR` deploys to it.",
+            workspace.stub
+        )
+    })
+}
+
+async fn delete(connection: &Connection, stub: &WorkspaceStub) -> Result<(), CommandError> {
+    connection
+        .change(
+            &DELETE,
+            stub.clone(),
+            &(),
+            &format!("delete workspace `{stub}`"),
+        )
+        .await?;
+    connection
+        .output
+        .result(&stub, |stub| format!("Deleted workspace `{stub}`."))
+}
+
+/// Changes the given limits, and shows all of them.
+async fn limit(connection: &Connection, arguments: &LimitArguments) -> Result<(), CommandError> {
+    let stub = &arguments.stub;
+    let doing = format!("limit workspace `{stub}`");
+    let client = &connection.client;
+    let ask = || client.get(&QUOTA, stub.clone(), &NoQuery {});
+    let mut quota = ask().await.map_err(connection.failed(doing.clone()))?;
+    let LimitArguments {
+        stub: _,
+        instances,
+        memory,
+        services,
+    } = arguments;
+    let before = quota.limits;
+    let limits = WorkspaceLimits {
+        instances: instances.map_or(before.instances, |limit| limit.0),
+        memory: memory.map_or(before.memory, |limit| limit.0),
+        services: services.map_or(before.services, |limit| limit.0),
+    };
+    if limits != before {
+        connection
+            .change(&LIMIT, stub.clone(), &limits, &doing)
+            .await?;
+        quota.limits = limits;
+    }
+    connection
+        .output
+        .result(&quota, |QuotaView { limits, used }| {
+            let count = |number: Option<u64>| number.map(|number| number.to_string());
+            let size = |bytes: Option<u64>| bytes.map(|bytes| BinaryBytes(bytes).to_string());
+            let rows = [
+                ("instances", count(used.instances), count(limits.instances)),
+                ("memory", size(used.memory), size(limits.memory)),
+                ("services", count(used.services), count(limits.services)),
+            ];
+            let row = |(what, used, most): (&str, Option<String>, Option<String>)| {
+                let most = most.unwrap_or_else(|| "-".to_owned());
+                vec![what.to_owned(), used.unwrap_or_default(), most]
+            };
+            table(&["OF", "USED", "AT MOST"], rows.map(row))
+        })
+}

@@ -1,0 +1,242 @@
+//! `pm workspace set`: the tags, variables and policy of a workspace, and the presets of `--like`.
+
+use clap::Args;
+use common::api::workspaces::{CHANGE, WorkspaceChange};
+use common::id::WorkspaceStub;
+use common::manifest::quantity;
+use common::settings::VariableName;
+use common::time::Span;
+use common::workspace::{Workspace, WorkspaceLimits, WorkspacePolicy};
+
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+use crate::terminal::value;
+
+/// The preset of `--like` for trying things out.
+const FREE: &str = "free";
+
+/// Arguments of `pm workspace set`.
+#[derive(Debug, Args)]
+pub(crate) struct SetArguments {
+    /// The workspace's stub.
+    pub(super) stub: WorkspaceStub,
+    /// A variable for all its applications, or removes one without a value; may be repeated.
+    #[arg(long = "env", value_name = "NAME=VALUE", value_parser = variable)]
+    variables: Vec<(VariableName, String)>,
+    /// A tag that applications see in PM_METADATA, or removes one without a value; may be repeated.
+    #[arg(long = "tag", value_name = "KEY=VALUE", value_parser = value::pair)]
+    tags: Vec<(String, String)>,
+    /// A tag that the nodes of its applications must have, or removes one without a value; may be repeated.
+    #[arg(long = "node-tag", value_name = "KEY=VALUE", value_parser = value::pair)]
+    node_tags: Vec<(String, String)>,
+    /// Whether its applications may have custom domains.
+    #[arg(long, value_name = "yes|no", hide_possible_values = true, value_parser = clap::builder::BoolishValueParser::new())]
+    domains: Option<bool>,
+    /// The time without requests after which instances sleep, such as 6h, or `never`.
+    #[arg(long, value_name = "TIME", value_parser = period)]
+    sleep: Option<Period>,
+    /// The time after its last release at which an application is deleted, such as 30d, or `never`.
+    #[arg(long, value_name = "TIME", value_parser = period)]
+    expire: Option<Period>,
+}
+
+/// A length of time, or `never`.
+#[derive(Clone, Copy, Debug)]
+struct Period(Option<Span>);
+
+fn period(text: &str) -> Result<Period, String> {
+    let text = text.trim().to_ascii_lowercase();
+    if ["never", "none"].contains(&text.as_str()) {
+        return Ok(Period(None));
+    }
+    let span = quantity::span(&text)
+        .ok_or_else(|| format!("`{text}` is not a length of time such as 6h or 30d, or `never`"))?;
+    Ok(Period(Some(span)))
+}
+
+fn variable(text: &str) -> Result<(VariableName, String), String> {
+    let (name, value) = value::pair(text)?;
+    Ok((
+        name.parse().map_err(|error| format!("`{name}` {error}"))?,
+        value,
+    ))
+}
+
+impl SetArguments {
+    /// The change that they ask for.
+    pub(super) fn change(&self, before: &WorkspacePolicy) -> WorkspaceChange {
+        let given = |value: &String| Some(value.clone()).filter(|value| !value.is_empty());
+        let mut policy = WorkspacePolicy {
+            node_tags: before.node_tags.clone(),
+            forbids_domains: self
+                .domains
+                .map_or(before.forbids_domains, |are_allowed| !are_allowed),
+            sleep: self.sleep.map_or(before.sleep, |period| period.0),
+            expiry: self.expire.map_or(before.expiry, |period| period.0),
+        };
+        policy.node_tags.extend(
+            self.node_tags
+                .iter()
+                .map(|(key, value)| (key.clone(), value.as_str().into())),
+        );
+        policy.node_tags.retain(|_, value| value != "");
+        WorkspaceChange {
+            tags: self
+                .tags
+                .iter()
+                .map(|(key, value)| (key.clone(), given(value).map(Into::into)))
+                .collect(),
+            variables: self
+                .variables
+                .iter()
+                .map(|(name, value)| (name.clone(), given(value)))
+                .collect(),
+            policy: Some(policy).filter(|policy| policy != before),
+        }
+    }
+}
+
+pub(super) async fn send(
+    connection: &Connection,
+    stub: &WorkspaceStub,
+    change: &WorkspaceChange,
+) -> Result<(), CommandError> {
+    connection
+        .change(
+            &CHANGE,
+            stub.clone(),
+            change,
+            &format!("change workspace `{stub}`"),
+        )
+        .await
+}
+
+pub(super) async fn find(
+    connection: &Connection,
+    stub: &WorkspaceStub,
+) -> Result<Workspace, CommandError> {
+    let doing = format!("find workspace `{stub}`");
+    let all = connection
+        .client
+        .workspaces()
+        .await
+        .map_err(connection.failed(&doing))?;
+    let missing = || {
+        CommandError::new(code::FAILED, &doing, "there is no such workspace")
+            .next("`pm workspace list` lists them")
+    };
+    all.into_iter()
+        .find(|one| one.stub == *stub)
+        .ok_or_else(missing)
+}
+
+/// The limits, variables and policy of the preset, or of another workspace.
+pub(super) async fn like(
+    connection: &Connection,
+    model: &WorkspaceStub,
+) -> Result<(WorkspaceLimits, WorkspaceChange), CommandError> {
+    if model.as_str() == FREE {
+        let policy = WorkspacePolicy {
+            forbids_domains: true,
+            sleep: Some(Span::seconds(6 * 3600)),
+            expiry: Some(Span::seconds(30 * 24 * 3600)),
+            ..WorkspacePolicy::default()
+        };
+        let limits = WorkspaceLimits {
+            instances: Some(3),
+            ..WorkspaceLimits::default()
+        };
+        return Ok((
+            limits,
+            WorkspaceChange {
+                policy: Some(policy),
+                ..WorkspaceChange::default()
+            },
+        ));
+    }
+    let Workspace {
+        limits,
+        variables,
+        policy,
+        ..
+    } = find(connection, model).await?;
+    let variables = variables
+        .into_iter()
+        .map(|(name, value)| (name, Some(value)))
+        .collect();
+    Ok((
+        limits,
+        WorkspaceChange {
+            variables,
+            policy: Some(policy),
+            ..WorkspaceChange::default()
+        },
+    ))
+}
+
+/// The variables and the policy of a workspace, one line each.
+pub(super) fn in_words(
+    Workspace {
+        tags,
+        variables,
+        policy,
+        ..
+    }: &Workspace,
+) -> String {
+    let pairs = |all: &std::collections::BTreeMap<String, serde_json::Value>| {
+        let each = all.iter().map(|(key, value)| {
+            format!(
+                "{key}={}",
+                value
+                    .as_str()
+                    .map_or_else(|| value.to_string(), str::to_owned)
+            )
+        });
+        each.collect::<Vec<_>>().join(" ")
+    };
+    let variables: Vec<String> = variables
+        .iter()
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect();
+    let after = |span: Span| {
+        if span < Span::seconds(60) {
+            format!("after {span}")
+        } else {
+            format!("after {}", span.rounded())
+        }
+    };
+    let lines = [
+        ("variables", variables.join(" ")),
+        ("tags", pairs(tags)),
+        ("node tags", pairs(&policy.node_tags)),
+        (
+            "domains",
+            if policy.forbids_domains {
+                "not allowed"
+            } else {
+                "allowed"
+            }
+            .to_owned(),
+        ),
+        (
+            "sleep",
+            policy.sleep.map_or_else(|| "never".to_owned(), after),
+        ),
+        (
+            "expiry",
+            policy.expiry.map_or_else(|| "never".to_owned(), after),
+        ),
+    ];
+    lines
+        .map(|(what, text)| {
+            format!(
+                "{what:<10} {}\n",
+                if text.is_empty() {
+                    "-".into()
+                } else {
+                    host::printable(&text)
+                }
+            )
+        })
+        .concat()
+}

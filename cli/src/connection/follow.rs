@@ -1,0 +1,335 @@
+//! Follows a job: prints its steps and output to stderr, and returns its end.
+//!
+//! The job belongs to the cluster: whatever happens here, it continues there.
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use common::api::JobView;
+use common::id::{Generation, JobId};
+use common::job::{Job, JobKind, JobState, Step, StepName};
+use tokio::time::Instant;
+
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+use crate::terminal::output::word;
+use crate::terminal::suggestion::typed_application;
+
+/// How long to keep trying while the cluster does not respond. A pacemaker that restarts needs seconds.
+const UNREACHABLE_LIMIT: Duration = Duration::from_secs(60);
+/// The time between two requests to a cluster that does not respond.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// The exit code of an interrupted process, by the convention of shells.
+pub(crate) const INTERRUPTED: u8 = 130;
+
+/// Follows a job to its end. `doing` completes "could not …".
+///
+/// If the job fails or is aborted, the error has the step, the reason and the output.
+pub(crate) async fn follow(
+    connection: &Connection,
+    job: JobId,
+    doing: &str,
+) -> Result<JobView, CommandError> {
+    let output = JobOutput {
+        connection,
+        job,
+        offset: Cell::new(0),
+        partial: RefCell::new(Vec::new()),
+        last: RefCell::new(None),
+    };
+    let view = tokio::select! {
+        view = follow_steps(connection, job, doing) => view?,
+        () = output.stream() => unreachable_stream(),
+        interrupted = tokio::signal::ctrl_c() => {
+            connection.progress.clear();
+            return Err(match interrupted {
+                Ok(()) => interruption(job, doing),
+                Err(error) => CommandError::file("wait for signals", &error),
+            });
+        }
+    };
+    output.rest().await;
+    connection.progress.clear();
+    match view.job.state {
+        JobState::Succeeded => Ok(view),
+        JobState::Failed => {
+            let mut error = failure(&view, doing);
+            if let Some(command) = whole_output(connection, &view.job).await {
+                error.next = Some(format!(
+                    "`{command}` shows its whole output, and `pm why job:{job}` explains the failure; {}",
+                    view.job.aftermath()
+                ));
+            }
+            let mut tail = error.output.lines().rev();
+            let last = tail.find(|line| !line.trim().is_empty()).map(str::to_owned);
+            error.is_output_shown = last.is_some() && last == output.last.take();
+            Err(error)
+        }
+        JobState::Aborted => Err(CommandError::new(
+            code::JOB_ABORTED,
+            doing,
+            format!("job {job} was aborted; {}", view.job.aftermath()),
+        )
+        .job(job)),
+        JobState::Waiting | JobState::Running => {
+            Err(
+                CommandError::new(code::FAILED, doing, "the job stopped without a final state")
+                    .job(job),
+            )
+        }
+    }
+}
+
+/// The command that shows the whole output of a failed instance, if its log is readable.
+async fn whole_output(connection: &Connection, job: &Job) -> Option<String> {
+    let instance = job.failure.as_ref()?.instance?;
+    let view = connection.client.application(job.application).await.ok()?;
+    let types = view.versions.iter().flat_map(|one| &one.instance_types);
+    let mut known = types
+        .flat_map(|instance_type| &instance_type.instances)
+        .map(|one| one.id)
+        .chain(view.gone.iter().map(|gone| gone.id));
+    known
+        .any(|id| id == instance)
+        .then(|| format!("pm logs {} --instance {instance}", typed_application(&view)))
+}
+
+fn interruption(job: JobId, doing: &str) -> CommandError {
+    CommandError::new(
+        "interrupted",
+        format!("wait to {doing}"),
+        "it was interrupted; the job continues in the cluster",
+    )
+    .next(format!(
+        "`pm job follow {job}` shows its progress, and `pm job abort {job}` undoes what can be undone"
+    ))
+    .job(job)
+    .exit_code(INTERRUPTED)
+}
+
+/// The failure of a job, with its last output.
+fn failure(view: &JobView, doing: &str) -> CommandError {
+    let job = view.job.id;
+    let Some(failure) = &view.job.failure else {
+        return CommandError::new(code::JOB_FAILED, doing, format!("job {job} failed")).job(job);
+    };
+    let mut error = CommandError::new(
+        code::JOB_FAILED,
+        doing,
+        format!(
+            "step `{}` failed ({}): {}",
+            step_word(view.job.kind, failure.step),
+            failure.code,
+            failure.message
+        ),
+    )
+    .next(format!(
+        "`pm why job:{job}` explains the failure; {}",
+        view.job.aftermath()
+    ))
+    .job(job);
+    error.output.clone_from(&failure.output_tail);
+    error
+}
+
+async fn follow_steps(
+    connection: &Connection,
+    job: JobId,
+    doing: &str,
+) -> Result<JobView, CommandError> {
+    let mut after = Generation(0);
+    let mut shown = StepsShown::default();
+    let mut silent_since: Option<Instant> = None;
+    loop {
+        match connection.client.watch_job(job, after).await {
+            Ok(view) => {
+                silent_since = None;
+                let Some(view) = view else { continue };
+                after = view.generation;
+                shown.show(connection, &view);
+                if view.job.state.is_final() {
+                    return Ok(view);
+                }
+            }
+            Err(error) if error.is_unreachable() => {
+                let since = *silent_since.get_or_insert_with(|| {
+                    connection.progress.line(
+                        "the cluster does not respond; trying again (the job continues there)",
+                    );
+                    Instant::now()
+                });
+                if since.elapsed() > UNREACHABLE_LIMIT {
+                    return Err(CommandError::api(doing, &connection.url, &error)
+                        .next(format!(
+                            "run `pm job follow {job}` once the cluster responds again"
+                        ))
+                        .job(job));
+                }
+                pause().await;
+            }
+            Err(error) => return Err(CommandError::api(doing, &connection.url, &error).job(job)),
+        }
+    }
+}
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the loop that polls an unreachable cluster: no event says when it is back"
+)]
+async fn pause() {
+    tokio::time::sleep(RETRY_INTERVAL).await;
+}
+
+/// The steps that have been printed.
+#[derive(Default)]
+struct StepsShown {
+    ended: Vec<StepName>,
+    under_way: Option<StepName>,
+}
+
+impl StepsShown {
+    fn show(&mut self, connection: &Connection, view: &JobView) {
+        let progress = &connection.progress;
+        for step in &view.job.steps {
+            let is_new = !self.ended.contains(&step.name);
+            if is_new && matches!(step.state, JobState::Succeeded | JobState::Failed) {
+                self.ended.push(step.name);
+                progress.line(&step_line(view.job.kind, step));
+            }
+        }
+        let current = view
+            .job
+            .steps
+            .iter()
+            .find(|step| step.state == JobState::Running);
+        if let Some(step) = current
+            && self.under_way != Some(step.name)
+        {
+            self.under_way = Some(step.name);
+            progress.spin(&step_word(view.job.kind, step.name));
+        }
+    }
+}
+
+/// The name of a step for users.
+fn step_word(kind: JobKind, step: StepName) -> String {
+    match (kind, step) {
+        (JobKind::Delete, StepName::Package) => "backup".to_owned(),
+        _ if kind.is_about_data() => word(&kind),
+        _ => word(&step),
+    }
+}
+
+/// A finished step, with its duration.
+pub(crate) fn step_line(kind: JobKind, step: &Step) -> String {
+    let mark = match step.state {
+        JobState::Succeeded => "ok",
+        JobState::Failed => "FAILED",
+        JobState::Aborted => "aborted",
+        JobState::Running => "…",
+        JobState::Waiting => "-",
+    };
+    let took = match (step.started, step.ended) {
+        (Some(started), Some(ended)) => ended.since(started).rounded(),
+        (Some(_) | None, _) => String::new(),
+    };
+    format!("  {:<10} {mark:<8}{took}", step_word(kind, step.name))
+        .trim_end()
+        .to_owned()
+}
+
+/// The output of a job's commands, shown line by line.
+struct JobOutput<'a> {
+    connection: &'a Connection,
+    job: JobId,
+    offset: Cell<u64>,
+    /// The beginning of a line whose end has not arrived yet.
+    partial: RefCell<Vec<u8>>,
+    /// The last line that was printed and not empty.
+    last: RefCell<Option<String>>,
+}
+
+/// The longest line that is not split.
+const LINE_MAX_BYTES: usize = 16 * 1024;
+
+impl JobOutput<'_> {
+    /// Prints output as it arrives, and never returns: `follow_steps` notices the end of the job.
+    async fn stream(&self) {
+        while !self.step(true).await {}
+        std::future::pending::<()>().await;
+    }
+
+    /// Prints the rest of the output once the job has ended.
+    async fn rest(&self) {
+        while !self.step(false).await {}
+        let partial = self.partial.take();
+        if !partial.is_empty() {
+            self.show(&partial);
+        }
+    }
+
+    /// Reads once. Returns true if there is no more.
+    async fn step(&self, follow: bool) -> bool {
+        let client = &self.connection.client;
+        match client.job_log(self.job, self.offset.get(), follow).await {
+            Ok(chunk) => {
+                self.offset.set(chunk.next_offset);
+                self.push(&chunk.bytes);
+                chunk.is_end || (!follow && chunk.bytes.is_empty())
+            }
+            Err(error) if follow && error.is_unreachable() => {
+                pause().await;
+                false
+            }
+            // Some jobs have no log, only steps.
+            Err(_) => true,
+        }
+    }
+
+    fn push(&self, bytes: &[u8]) {
+        let mut partial = self.partial.borrow_mut();
+        partial.extend_from_slice(bytes);
+        while let Some(end) = partial.iter().position(|byte| *byte == b'\n') {
+            self.show(&partial[..end]);
+            partial.drain(..=end);
+        }
+        if partial.len() > LINE_MAX_BYTES {
+            self.show(&partial);
+            partial.clear();
+        }
+    }
+
+    fn show(&self, line: &[u8]) {
+        let line = heart::process::last_output::on_terminal(line);
+        self.connection.progress.line(&format!("    | {line}"));
+        if !line.trim().is_empty() {
+            self.last.replace(Some(line));
+        }
+    }
+}
+
+/// `JobOutput::stream` never returns.
+fn unreachable_stream() -> JobView {
+    unreachable!("the output stream never ends")
+}
+
+#[cfg(test)]
+mod tests {
+    use common::time::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn a_step_line_says_how_long_it_took() {
+        let step = Step {
+            name: StepName::Healthy,
+            state: JobState::Succeeded,
+            started: Some(Timestamp(100)),
+            ended: Some(Timestamp(142)),
+        };
+        assert_eq!(
+            step_line(JobKind::Deploy, &step),
+            "  healthy    ok      42 ms"
+        );
+    }
+}

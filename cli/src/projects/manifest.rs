@@ -1,0 +1,303 @@
+//! Reads the manifest of a directory, with the same checks as the cluster, before anything is sent.
+
+use std::ffi::OsStr;
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use common::api::runtimes::RuntimeView;
+use common::id::ApplicationName;
+use common::manifest::{self, Checked, Fault, MANIFEST_MAX_BYTES, Notice};
+use project::{Approach, ComposeSettings};
+
+use super::recognition::recognise;
+use crate::error::{CommandError, code};
+
+/// The name of a manifest.
+pub(crate) const MANIFEST_FILE: &str = "manifest.yml";
+/// The other usual ending of YAML files; only read if the first file does not exist.
+const OTHER_FILE: &str = "manifest.yaml";
+
+/// A manifest that passed every check, and its origin.
+#[derive(Debug)]
+pub(crate) struct Manifest {
+    /// The file.
+    pub(crate) path: PathBuf,
+    /// Its text.
+    pub(crate) text: String,
+    /// Its parsed content.
+    pub(crate) checked: Checked,
+    /// What was concluded from which file, if the project has no manifest.
+    pub(crate) reasons: Vec<String>,
+    /// The settings that its compose file needs.
+    pub(crate) settings: ComposeSettings,
+}
+
+impl Manifest {
+    /// The same manifest for an application with another name.
+    pub(crate) fn renamed(self, name: &ApplicationName, doing: &str) -> Result<Self, CommandError> {
+        let text = manifest::renamed(&self.text, name).unwrap_or_default();
+        let checked = manifest::parse(&text)
+            .ok()
+            .filter(|checked| checked.spec.application == *name);
+        let checked = checked.ok_or_else(|| {
+            CommandError::new(
+                code::MANIFEST_INVALID,
+                doing,
+                "could not replace the name in the manifest",
+            )
+            .next("write it there without escapes or aliases")
+        })?;
+        Ok(Self {
+            text,
+            checked,
+            ..self
+        })
+    }
+}
+
+/// Reads and checks the manifest at `path`, which is a file or a directory with a `manifest.yml`. `name` is the name
+/// that the application must have, if one was given.
+pub(crate) fn read(
+    doing: &str,
+    path: &Path,
+    name: Option<&ApplicationName>,
+) -> Result<Manifest, CommandError> {
+    let failed = |error: &std::io::Error| {
+        let doing = format!("{doing} ({})", path.display());
+        CommandError::file(doing, error)
+    };
+    let is_directory = match fs::metadata(path) {
+        Ok(metadata) => metadata.is_dir(),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            let why = format!("there is no {}", path.display());
+            return Err(CommandError::new(code::FILE, doing, why));
+        }
+        Err(error) => return Err(failed(&error)),
+    };
+    let (path, notice) = if is_directory {
+        match find(doing, path)? {
+            Some(found) => found,
+            None => {
+                return take(
+                    doing,
+                    path,
+                    name,
+                    RecognitionOptions {
+                        runtimes: &[],
+                        approach: Approach::Best,
+                    },
+                );
+            }
+        }
+    } else {
+        (path.to_owned(), None)
+    };
+    let length = fs::metadata(&path).map_err(|error| failed(&error))?.len();
+    if length > MANIFEST_MAX_BYTES as u64 {
+        let path = path.display();
+        let why = format!("{path} has {length} bytes; a manifest has at most {MANIFEST_MAX_BYTES}");
+        return Err(CommandError::new(code::MANIFEST_INVALID, doing, why));
+    }
+    let bytes = fs::read(&path).map_err(|error| failed(&error))?;
+    let refused = |text: &str, faults: Vec<Fault>| {
+        CommandError::faults(code::MANIFEST_INVALID, doing, &path, text, faults)
+    };
+    let text = common::text::decode(&bytes)
+        .map_err(|unread| refused(&unread.readable.clone(), vec![unread.into()]))?;
+    let mut checked = manifest::parse(&text).map_err(|faults| refused(&text, faults))?;
+    checked.notices.splice(0..0, notice);
+    let own = &checked.spec.application;
+    if let Some(name) = name.filter(|name| !name.is_same(own.as_str())) {
+        let why = format!(
+            "{} is the manifest of `{own}`, not of `{name}`",
+            path.display()
+        );
+        let next = format!("change the `name` in it, or run `pm deploy --as {name}`");
+        return Err(CommandError::new(code::MANIFEST_INVALID, doing, why).next(next));
+    }
+    Ok(Manifest {
+        path,
+        text,
+        checked,
+        reasons: Vec::new(),
+        settings: ComposeSettings::default(),
+    })
+}
+
+/// The cluster's runtimes, if they are known, and the files that count.
+#[derive(Clone, Copy)]
+pub(crate) struct RecognitionOptions<'a> {
+    pub(crate) runtimes: &'a [RuntimeView],
+    pub(crate) approach: Approach,
+}
+
+/// The manifest that fits a project without one, and the cluster's `runtimes` if they are known.
+pub(crate) fn take(
+    doing: &str,
+    directory: &Path,
+    name: Option<&ApplicationName>,
+    RecognitionOptions { runtimes, approach }: RecognitionOptions<'_>,
+) -> Result<Manifest, CommandError> {
+    let taken = recognise(directory, name, runtimes, approach);
+    let taken = taken.map_err(|error| CommandError::new(code::FILE, doing, error.to_string()))?;
+    let path = directory.join(MANIFEST_FILE);
+    let mut checked = manifest::parse(&taken.manifest).map_err(|faults| {
+        CommandError::faults(
+            code::MANIFEST_INVALID,
+            doing,
+            &path,
+            &taken.manifest,
+            faults,
+        )
+    })?;
+    checked
+        .notices
+        .extend(taken.notices.into_iter().map(|message| Notice {
+            line: 1,
+            path: String::new(),
+            message,
+        }));
+    Ok(Manifest {
+        path: directory.to_owned(),
+        text: taken.manifest,
+        checked,
+        reasons: taken.reasons,
+        settings: taken.settings,
+    })
+}
+
+/// Finds the manifest in a directory, with a notice if there are two.
+pub(crate) fn find(
+    doing: &str,
+    directory: &Path,
+) -> Result<Option<(PathBuf, Option<Notice>)>, CommandError> {
+    let (usual, other) = (directory.join(MANIFEST_FILE), directory.join(OTHER_FILE));
+    match (usual.exists(), other.exists()) {
+        (true, false) => Ok(Some((usual, None))),
+        (false, true) => Ok(Some((other, None))),
+        (true, true) => {
+            let message =
+                format!("{OTHER_FILE} in the same directory is ignored; remove one of them");
+            let notice = Notice {
+                line: 1,
+                path: String::new(),
+                message,
+            };
+            Ok(Some((usual, Some(notice))))
+        }
+        (false, false) => {
+            let Some(name) = similar(directory) else {
+                return Ok(None);
+            };
+            let why = format!("there is no {}", usual.display());
+            let next = format!("rename {name} to {MANIFEST_FILE}");
+            Err(CommandError::new(code::FILE, doing, why).next(next))
+        }
+    }
+}
+
+/// A file with a similar name, such as `Manifest.yml` or `manifest.yml.txt`.
+fn similar(directory: &Path) -> Option<String> {
+    let entries = fs::read_dir(directory).ok()?;
+    let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+    let is_similar = |name: &String| {
+        let name = name.to_ascii_lowercase();
+        let ending = Path::new(&name).extension().and_then(OsStr::to_str);
+        name.starts_with("manifest") && matches!(ending, None | Some("yml" | "yaml" | "txt"))
+    };
+    names.filter(is_similar).min()
+}
+
+/// Formats a notice for people.
+pub(crate) fn notice_line(path: &Path, notice: &Notice) -> String {
+    let Notice {
+        line,
+        path: inside,
+        message,
+    } = notice;
+    if inside.is_empty() && path.is_dir() {
+        return format!("notice: {message}");
+    }
+    let path = path.display();
+    if inside.is_empty() {
+        return format!("notice: {path}: {message}");
+    }
+    format!("notice: {path}:{line}: {inside}: {message}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEXT: &str = "\
+manifest: {format: 1}
+application: {name: a}
+instances: []
+";
+
+    /// Creates a directory with these files.
+    fn directory(names: &[&str]) -> tempfile::TempDir {
+        let directory = tempfile::tempdir().unwrap();
+        for name in names {
+            fs::write(directory.path().join(name), TEXT).unwrap();
+        }
+        directory
+    }
+
+    #[test]
+    fn either_ending_will_do_and_a_second_manifest_is_named() {
+        let read_in = |names: &[&str]| {
+            let directory = directory(names);
+            let manifest = read("test", directory.path(), None).unwrap();
+            let name = manifest.path.file_name().unwrap().to_str().unwrap();
+            (name.to_owned(), manifest.checked.notices)
+        };
+
+        assert_eq!(
+            read_in(&[MANIFEST_FILE]),
+            (MANIFEST_FILE.to_owned(), vec![])
+        );
+        assert_eq!(read_in(&[OTHER_FILE]), (OTHER_FILE.to_owned(), vec![]));
+        let (name, notices) = read_in(&[MANIFEST_FILE, OTHER_FILE]);
+        assert_eq!((name.as_str(), notices.len()), (MANIFEST_FILE, 1));
+        let line = notice_line(Path::new(MANIFEST_FILE), &notices[0]);
+        assert!(
+            line.starts_with(
+                "notice: manifest.yml: manifest.yaml in the same directory is ignored"
+            ),
+            "{line}"
+        );
+    }
+
+    #[test]
+    fn a_manifest_under_another_name_is_found_out() {
+        for name in ["Manifest.yml", "manifest.yml.txt", "manifest"] {
+            let error = read("test", directory(&[name]).path(), None).unwrap_err();
+            let next = error.next.clone().unwrap();
+            assert!(next.starts_with(&format!("rename {name} to")), "{next}");
+        }
+        let error = read("test", directory(&["manifest.json", "app.py"]).path(), None).unwrap_err();
+        assert!(error.why.contains("write a Procfile"), "{}", error.why);
+    }
+
+    #[test]
+    fn an_old_code_page_is_shown_with_its_line() {
+        let directory = directory(&[]);
+        let path = directory.path().join(MANIFEST_FILE);
+        fs::write(&path, b"manifest: {format: 1}\r\n# Gr\xfc\xdfe\r\n").unwrap();
+
+        let error = read("test", directory.path(), None).unwrap_err();
+
+        assert!(
+            error
+                .human()
+                .contains("manifest.yml:2:5: this line has a character")
+        );
+        assert!(
+            error.human().contains("2 | # Gr\u{fffd}\u{fffd}e\n"),
+            "{}",
+            error.human()
+        );
+    }
+}

@@ -1,0 +1,246 @@
+//! Identifies the origin of a project, to notice when another project would replace an application.
+
+use std::path::Path;
+
+use common::id::ApplicationName;
+use common::origin::{Origin, address};
+use nix::unistd::{User, getuid};
+
+use super::revision::{git, hg};
+use crate::connection::Connection;
+use crate::error::CommandError;
+use crate::terminal::confirm;
+
+/// Lets git read the settings of a repository that belongs to another user, as in containers of continuous
+/// integration. Only for commands that do not run programs named in those settings.
+const FOREIGN: &[&str] = &["-c", "safe.directory=*"];
+
+/// A project to deploy.
+#[derive(Debug)]
+pub(crate) struct Project<'a> {
+    /// The directory that is packed.
+    pub(crate) directory: &'a Path,
+    /// What the user named. An archive, for example, is unpacked into a new directory each time.
+    pub(crate) named: &'a Path,
+}
+
+impl Project<'_> {
+    /// Asks for confirmation before another project replaces an application.
+    pub(crate) async fn check(
+        &self,
+        connection: &Connection,
+        name: &ApplicationName,
+        doing: &str,
+    ) -> Result<(), CommandError> {
+        let workspace = Some(&connection.workspace);
+        let applications = connection
+            .client
+            .applications(workspace, Some(name.as_str()));
+        let applications = applications.await.map_err(connection.failed(doing))?;
+        let known = applications.into_iter().next().map(|found| found.origins);
+        let known = known.unwrap_or_default();
+        let (Some(last), Some(own)) = (known.last(), self.origin()) else {
+            return Ok(());
+        };
+        if self.is_known(&known) {
+            return Ok(());
+        }
+        let happens = format!(
+            "`{name}` was deployed from {last}. This is another project, {own}, and would replace it."
+        );
+        let next = format!(
+            "choose another name with --name, or replace the application with `--name {name}`"
+        );
+        confirm::ask(&happens, name.as_str(), doing, &next)
+    }
+
+    /// The most reliable origin.
+    pub(crate) fn origin(&self) -> Option<Origin> {
+        self.origins().next()
+    }
+
+    /// True if an application with these origins is this project, or has no origins yet.
+    pub(crate) fn is_known(&self, known: &[Origin]) -> bool {
+        if known.is_empty() || self.origins().any(|origin| known.contains(&origin)) {
+            return true;
+        }
+        // Continuous integration clones only the newest commits, so the first one cannot be compared.
+        let has_commit = known
+            .iter()
+            .any(|one| matches!(one, Origin::FirstCommit { .. }));
+        let has_remote = known.iter().any(|one| matches!(one, Origin::Remote { .. }));
+        has_commit && !has_remote && self.is_shallow()
+    }
+
+    /// All origins, the most reliable first. Each is only looked up when needed.
+    pub(crate) fn origins(&self) -> impl Iterator<Item = Origin> {
+        let all = [Self::remote, Self::first_commit, Self::path];
+        all.into_iter()
+            .filter_map(|find| find(self))
+            .filter(Origin::is_short)
+    }
+
+    fn remote(&self) -> Option<Origin> {
+        if self.directory.join(".hg").is_dir() {
+            return Some(Origin::Remote {
+                address: address(&hg(self.directory, &["paths", "default"])?)?,
+                directory: String::new(),
+            });
+        }
+        let directory = self.inside()?;
+        let remotes = ["config", "--get-regexp", r"^remote\..*\.url$"];
+        let remotes = self.git(&[FOREIGN, &remotes].concat())?;
+        let remotes = remotes.lines().filter_map(|line| line.split_once(' '));
+        let mut remotes: Vec<_> = remotes
+            .filter_map(|(name, url)| Some((name != "remote.origin.url", address(url)?)))
+            .collect();
+        remotes.sort_by_key(|(is_other, _)| *is_other);
+        let (_, address) = remotes.into_iter().next()?;
+        Some(Origin::Remote { address, directory })
+    }
+
+    fn first_commit(&self) -> Option<Origin> {
+        let directory = self.inside()?;
+        if self.is_shallow() {
+            return None;
+        }
+        let roots = self.git(&["rev-list", "--max-parents=0", "HEAD"])?;
+        Some(Origin::FirstCommit {
+            // Merged histories have several first commits. The original one is last.
+            commit: roots.lines().last()?.to_owned(),
+            directory,
+        })
+    }
+
+    fn path(&self) -> Option<Origin> {
+        let user = User::from_uid(getuid()).ok().flatten();
+        let path = self.named.canonicalize().ok()?;
+        Some(Origin::Path {
+            user: user.map_or_else(|| getuid().to_string(), |user| user.name),
+            path: path.to_string_lossy().into_owned(),
+        })
+    }
+
+    /// The directory's path within its repository.
+    fn inside(&self) -> Option<String> {
+        let prefix = self.git(&[FOREIGN, &["rev-parse", "--show-prefix"]].concat())?;
+        Some(prefix.trim().to_owned())
+    }
+
+    fn is_shallow(&self) -> bool {
+        let answer = self.git(&["rev-parse", "--is-shallow-repository"]);
+        answer.is_some_and(|answer| answer.trim() == "true")
+    }
+
+    fn git(&self, arguments: &[&str]) -> Option<String> {
+        git(self.directory, arguments)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::path::PathBuf;
+
+    use super::*;
+    use crate::projects::source;
+
+    /// Different repositories and directories, all called `shop`.
+    struct Projects(tempfile::TempDir);
+
+    impl Projects {
+        fn directory(&self, parent: &str) -> PathBuf {
+            let directory = self.0.path().join(parent).join("shop");
+            fs::create_dir_all(&directory).unwrap();
+            directory
+        }
+
+        fn repository(&self, parent: &str) -> PathBuf {
+            let directory = self.directory(parent);
+            git(&directory, &["init", "--quiet"]);
+            for subject in [parent, "second"] {
+                git(
+                    &directory,
+                    &["commit", "--quiet", "--allow-empty", "-m", subject],
+                );
+            }
+            directory
+        }
+
+        /// A clone as continuous integration makes it.
+        fn shallow_clone(&self, parent: &str, of: &Path) -> PathBuf {
+            let directory = self.directory(parent);
+            let from = format!("file://{}", of.display());
+            let path = directory.to_str().unwrap();
+            git(of, &["clone", "--quiet", "--depth", "1", &from, path]);
+            directory
+        }
+    }
+
+    fn git(directory: &Path, arguments: &[&str]) {
+        let mut command = source::git();
+        command.args(["-c", "user.name=a", "-c", "user.email=a@a.example", "-C"]);
+        let status = command.arg(directory).args(arguments).status().unwrap();
+        assert!(status.success(), "git {arguments:?}");
+    }
+
+    fn project(directory: &Path) -> Project<'_> {
+        Project {
+            directory,
+            named: directory,
+        }
+    }
+
+    #[test]
+    fn a_new_checkout_is_the_same_project() {
+        let projects = Projects(tempfile::tempdir().unwrap());
+        let own = projects.repository("own");
+        let project_before = project(&own);
+        // Knows the first commit, and the path from before it was a repository.
+        let before: Vec<Origin> = project_before.origins().collect();
+        assert_eq!(before.len(), 2);
+        let clone = projects.shallow_clone("ci", &own);
+        git(
+            &clone,
+            &["remote", "set-url", "origin", "git@A.example:acme/shop.git"],
+        );
+
+        // A shallow clone cannot know the first commit.
+        assert!(project(&clone).is_known(&before));
+        git(
+            &own,
+            &[
+                "remote",
+                "add",
+                "origin",
+                "https://me:x@a.example/acme/shop",
+            ],
+        );
+        let after = [project(&own).origin().unwrap()];
+        assert!(project(&own).is_known(&before));
+        assert!(project(&clone).is_known(&after));
+        assert_eq!(after[0].to_string(), "a.example/acme/shop");
+    }
+
+    #[test]
+    fn another_project_in_a_directory_of_the_same_name_is_told_apart() {
+        let projects = Projects(tempfile::tempdir().unwrap());
+        let all = [
+            projects.repository("one"),
+            projects.repository("two"),
+            projects.directory("three"),
+            projects.directory("four"),
+            // Two directories of the same repository.
+            projects.directory("one/shop/a"),
+            projects.directory("one/shop/b"),
+        ];
+        for first in &all {
+            let known = [project(first).origin().unwrap()];
+            for second in &all {
+                let is_known = project(second).is_known(&known);
+                assert_eq!(is_known, first == second, "{known:?} {second:?}");
+            }
+            assert!(project(first).is_known(&[]));
+        }
+    }
+}

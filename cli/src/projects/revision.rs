@@ -1,0 +1,90 @@
+//! Finds out which commit a directory is at, with git or Mercurial.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use common::revision::{Revision, TEXT_MAX_CHARACTERS};
+
+use super::source;
+
+/// The commit of a directory; `None` without a repository or its program.
+pub(crate) fn of(directory: &Path) -> Option<Revision> {
+    // Mercurial starts slowly, even to report that there is no repository.
+    match directory.join(".hg").is_dir() {
+        true => of_mercurial(directory),
+        false => of_git(directory),
+    }
+}
+
+/// Runs Mercurial in a directory, and returns its output.
+pub(crate) fn hg(directory: &Path, arguments: &[&str]) -> Option<String> {
+    let mut command = Command::new("hg");
+    command.arg("--cwd").arg(directory).args(arguments);
+    told(command.env("HGPLAIN", "1"))
+}
+
+fn of_mercurial(directory: &Path) -> Option<Revision> {
+    let hg = |arguments: &[&str]| hg(directory, arguments);
+    let template = "{node}\n{author|person}\n{desc|firstline}";
+    let log = hg(&["log", "--rev", ".", "--template", template])?;
+    revision(
+        &log,
+        hg(&["status"]).is_none_or(|changes| !changes.is_empty()),
+    )
+}
+
+fn of_git(directory: &Path) -> Option<Revision> {
+    let top = git(directory, &["rev-parse", "--show-prefix"])?;
+    let format = ["--no-show-signature", "--format=%H%n%an%n%s"];
+    let log = match top.trim() {
+        // This does not need the commit's parents, which a shallow clone lacks.
+        "" => git(directory, &[&["show", "--no-patch"], &format[..]].concat())?,
+        // A directory within a repository is as new as its own last change.
+        _ => git(
+            directory,
+            &[&["log", "-1"], &format[..], &["--", "."]].concat(),
+        )?,
+    };
+    let changes = git(directory, &["status", "--porcelain", "--", "."]);
+    revision(&log, changes.is_none_or(|changes| !changes.is_empty()))
+}
+
+/// Parses the lines of a log: the commit, its author, and its subject.
+fn revision(log: &str, is_changed: bool) -> Option<Revision> {
+    let mut lines = log.lines();
+    let mut next = || {
+        let text = lines.next()?.chars().filter(|one| !one.is_control());
+        Some(text.take(TEXT_MAX_CHARACTERS).collect())
+    };
+    Some(Revision {
+        commit: next()?,
+        author: next()?,
+        subject: next().unwrap_or_default(),
+        is_changed,
+    })
+}
+
+/// The result of `git ls-files`, without `.env` files, whose secrets an ignore file is meant to hold back. Empty without
+/// a repository.
+pub(crate) fn listed_files(directory: &Path, options: &[&str]) -> BTreeSet<PathBuf> {
+    let listed = git(directory, &[&["ls-files", "-z"], options].concat()).unwrap_or_default();
+    let paths = listed
+        .split_terminator('\0')
+        .filter(|path| !path.starts_with(".env") && !path.contains("/.env"));
+    paths.map(PathBuf::from).collect()
+}
+
+/// Runs git in a directory, and returns its output.
+pub(crate) fn git(directory: &Path, arguments: &[&str]) -> Option<String> {
+    let mut command = source::git();
+    command.arg("-C").arg(directory).args(arguments);
+    // A lock would interfere with the user's own commands.
+    told(command.env("GIT_OPTIONAL_LOCKS", "0"))
+}
+
+fn told(command: &mut Command) -> Option<String> {
+    let output = command.stdin(Stdio::null()).output().ok()?;
+    let told = String::from_utf8_lossy(&output.stdout).into_owned();
+    output.status.success().then_some(told)
+}

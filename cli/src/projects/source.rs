@@ -1,0 +1,413 @@
+//! The source of a deployment: a directory, an archive, or a repository, which is fetched first.
+
+mod credentials;
+mod folder;
+mod input;
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use super::temporary::TemporaryDirectory;
+use crate::error::{CommandError, code};
+
+pub(crate) use credentials::{Credentials, public_part};
+pub(crate) use folder::FolderArguments;
+
+/// The directory with the source. Fetched files are deleted when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Source {
+    pub(crate) directory: PathBuf,
+    /// True for a repository, whose content is fully identified by the commit.
+    pub(crate) is_repository: bool,
+    fetched: Option<TemporaryDirectory>,
+}
+
+/// The file endings of archives, and the commands that unpack them.
+const ARCHIVES: [(&str, &[&str]); 8] = [
+    (".zip", &["unzip", "-q"]),
+    (".tar", &["tar", "-xf"]),
+    (".tar.gz", &["tar", "-xzf"]),
+    (".tgz", &["tar", "-xzf"]),
+    (".tar.bz2", &["tar", "-xjf"]),
+    (".tar.xz", &["tar", "-xJf"]),
+    (".txz", &["tar", "-xJf"]),
+    (".tar.zst", &["tar", "--zstd", "-xf"]),
+];
+
+/// A repository on this machine.
+#[derive(Debug)]
+pub(crate) struct Repository {
+    pub(crate) path: PathBuf,
+    /// A directory with more of its objects.
+    pub(crate) quarantine: Option<PathBuf>,
+}
+
+impl Source {
+    /// Checks out a commit of a repository, into a directory with the application's name.
+    pub(crate) fn of_commit(
+        repository: &Repository,
+        commit: &str,
+        application: &str,
+    ) -> Result<Self, CommandError> {
+        let doing = format!("check out commit {commit}");
+        let fetched = place(&doing)?;
+        let directory = fetched.path().join(application);
+        let mut command = git();
+        command.args(["clone", "--quiet", "--shared", "--no-checkout"]);
+        command.arg(&repository.path).arg(&directory);
+        // Quiet, because git warns about repositories without a branch.
+        run_quietly(command, "git", &doing)?;
+        if let Some(quarantine) = &repository.quarantine {
+            let alternates = directory.join(".git/objects/info/alternates");
+            let line = format!("{}\n", quarantine.display());
+            let added = OpenOptions::new()
+                .create(true)
+                .append(true)
+                .open(alternates);
+            added
+                .and_then(|mut file| file.write_all(line.as_bytes()))
+                .map_err(|error| CommandError::file(&doing, &error))?;
+        }
+        let mut command = git();
+        command.arg("-C").arg(&directory);
+        command.args(["checkout", "--quiet", "--detach", commit]);
+        run(command, "git", &doing)?;
+        // Sets the remote of the original repository, because submodules with relative addresses depend on it.
+        let mut command = git();
+        command.arg("-C").arg(&repository.path);
+        command.args(["config", "--get", "remote.origin.url"]);
+        let origin = command.output().ok();
+        if let Some(origin) = origin.filter(|output| output.status.success()) {
+            let mut command = git();
+            command.arg("-C").arg(&directory);
+            command.args(["remote", "set-url", "origin"]);
+            command.arg(String::from_utf8_lossy(&origin.stdout).trim());
+            run(command, "git", &doing)?;
+        }
+        if directory.join(".gitmodules").exists() {
+            let mut command = git();
+            command.arg("-C").arg(&directory);
+            command.args(["submodule", "--quiet", "update", "--init", "--recursive"]);
+            run(command, "git", &doing)?;
+        }
+        Ok(Self {
+            directory,
+            is_repository: true,
+            fetched: Some(fetched),
+        })
+    }
+
+    /// Refuses links to files outside. Fetched files may be from strangers, and error messages quote manifests.
+    pub(crate) fn check_links(&self, doing: &str) -> Result<(), CommandError> {
+        let Some(fetched) = &self.fetched else {
+            return Ok(());
+        };
+        let failed = |error: io::Error| CommandError::file(doing, &error);
+        let whole = fetched.path().canonicalize().map_err(failed)?;
+        for entry in fs::read_dir(&self.directory).map_err(failed)? {
+            let path = entry.map_err(failed)?.path();
+            if path.is_symlink()
+                && path.is_file()
+                && !path.canonicalize().map_err(failed)?.starts_with(&whole)
+            {
+                let name = path.file_name().unwrap_or_default().to_string_lossy();
+                let why = format!("`{name}` is a link to a file outside the fetched source");
+                return Err(CommandError::new(code::FILE, doing, why));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fetches a repository, or unpacks an archive. Directories are used as they are.
+    pub(crate) fn open(
+        given: &Path,
+        branch: Option<&str>,
+        commit: Option<&str>,
+    ) -> Result<Self, CommandError> {
+        let text = given.to_string_lossy();
+        if is_repository(&text) {
+            let wanted = RemoteRevision {
+                address: &text,
+                branch,
+                commit,
+                credentials: &Credentials::default(),
+            };
+            return wanted.fetch();
+        }
+        if branch.is_some() || commit.is_some() {
+            let why = "--branch and --commit need the address of a repository: give that, or check out the branch or commit yourself";
+            return Err(CommandError::new(
+                code::USAGE,
+                format!("deploy {text}"),
+                why,
+            ));
+        }
+        let name = text.to_ascii_lowercase();
+        // This also matches `.tar.gz`, which has two extensions.
+        let archive = ARCHIVES.iter().find(|(end, _)| name.ends_with(end));
+        match archive {
+            Some((end, unpack)) if given.is_file() => unpacked(given, end, unpack),
+            _ => Ok(Self {
+                directory: given.to_owned(),
+                is_repository: false,
+                fetched: None,
+            }),
+        }
+    }
+}
+
+/// What to fetch from a remote repository.
+#[derive(Debug)]
+pub(crate) struct RemoteRevision<'a> {
+    pub(crate) address: &'a str,
+    /// A branch or tag; the main branch by default.
+    pub(crate) branch: Option<&'a str>,
+    pub(crate) commit: Option<&'a str>,
+    pub(crate) credentials: &'a Credentials,
+}
+
+/// Marks the address of a Mercurial repository, as in package managers.
+const MERCURIAL: &str = "hg+";
+
+/// True for `https://…`, `ssh://…` and `git@host:path`. A directory may have any other name.
+pub(crate) fn is_repository(text: &str) -> bool {
+    let text = text.strip_prefix(MERCURIAL).unwrap_or(text);
+    let is_address = ["https://", "http://", "ssh://", "git://", "file://"]
+        .iter()
+        .any(|scheme| text.starts_with(scheme));
+    let is_short = text
+        .split_once(':')
+        .is_some_and(|(host, _)| host.contains('@') && !host.contains('/'));
+    is_address || (is_short && !Path::new(text).exists())
+}
+
+impl RemoteRevision<'_> {
+    /// Fetches the repository with git or Mercurial.
+    pub(crate) fn fetch(&self) -> Result<Source, CommandError> {
+        let doing = format!("fetch {}", without_password(self.address));
+        let fetched = place(&doing)?;
+        let address = self.address.trim_end_matches('/');
+        let name = address.rsplit(['/', ':']).next().unwrap_or_default();
+        let name = name.trim_end_matches(".git");
+        let name = if name.is_empty() { "source" } else { name };
+        let directory = fetched.path().join(name);
+        match self.address.strip_prefix(MERCURIAL) {
+            Some(address) => self.fetch_by_mercurial(address, &directory, &doing)?,
+            None => self.fetch_by_git(&directory, &doing)?,
+        }
+        Ok(Source {
+            directory,
+            is_repository: true,
+            fetched: Some(fetched),
+        })
+    }
+
+    fn fetch_by_git(&self, directory: &Path, doing: &str) -> Result<(), CommandError> {
+        let git = || {
+            let mut command = git();
+            self.credentials.add_to(&mut command);
+            command
+        };
+        let run = match self.credentials.is_unattended() {
+            true => run_quietly,
+            false => run,
+        };
+        let mut command = git();
+        command.args(["clone", "--quiet", "--recurse-submodules"]);
+        // The newest commit is enough, unless an older one is wanted.
+        if self.commit.is_none() {
+            command.args(["--depth", "1", "--shallow-submodules"]);
+        }
+        if let Some(branch) = self.branch {
+            command.args(["--branch", branch]);
+        }
+        command.arg("--").arg(self.address).arg(directory);
+        run(command, "git", doing)?;
+        let Some(commit) = self.commit else {
+            return Ok(());
+        };
+        let mut command = git();
+        command.arg("-C").arg(directory);
+        command.args([
+            "checkout",
+            "--quiet",
+            "--recurse-submodules",
+            "--detach",
+            commit,
+        ]);
+        run(command, "git", doing)
+    }
+
+    fn fetch_by_mercurial(
+        &self,
+        address: &str,
+        directory: &Path,
+        doing: &str,
+    ) -> Result<(), CommandError> {
+        let mut command = Command::new("hg");
+        command.args(["clone", "--quiet"]).env("HGPLAIN", "1");
+        if let Some(revision) = self.commit.or(self.branch) {
+            command.args(["--updaterev", revision]);
+        }
+        command.arg("--").arg(address).arg(directory);
+        run(command, "hg", doing)
+    }
+}
+
+fn unpacked(archive: &Path, end: &str, unpack: &[&str]) -> Result<Source, CommandError> {
+    let doing = format!("unpack {}", archive.display());
+    let fetched = place(&doing)?;
+    let name = archive.file_name().unwrap_or_default().to_string_lossy();
+    let name = name
+        .get(..name.len().saturating_sub(end.len()))
+        .unwrap_or("source");
+    let directory = fetched.path().join(name);
+    let archive = fs::canonicalize(archive).map_err(|error| CommandError::file(&doing, &error))?;
+    fs::create_dir(&directory).map_err(|error| CommandError::file(&doing, &error))?;
+    let (program, options) = unpack.split_first().unwrap_or((&"tar", &[]));
+    let mut command = Command::new(program);
+    command.args(options).arg(archive).current_dir(&directory);
+    run(command, program, &doing)?;
+    // Archives of forges have a single directory at the top.
+    let entries = fs::read_dir(&directory).map_err(|error| CommandError::file(&doing, &error))?;
+    // Archives made on a Mac have another one with metadata.
+    let entries = entries
+        .flatten()
+        .filter(|entry| entry.file_name() != "__MACOSX");
+    let entries: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
+    let directory = match entries.as_slice() {
+        [only] if only.is_dir() => only.clone(),
+        _ => directory,
+    };
+    Ok(Source {
+        directory,
+        is_repository: false,
+        fetched: Some(fetched),
+    })
+}
+
+/// Variables with which git describes its repository to the programs that it starts. For another repository, they
+/// would be wrong.
+const OF_REPOSITORY: [&str; 16] = [
+    "GIT_ALTERNATE_OBJECT_DIRECTORIES",
+    "GIT_COMMON_DIR",
+    "GIT_CONFIG",
+    "GIT_DIR",
+    "GIT_GRAFT_FILE",
+    "GIT_IMPLICIT_WORK_TREE",
+    "GIT_INDEX_FILE",
+    "GIT_INTERNAL_SUPER_PREFIX",
+    "GIT_NO_REPLACE_OBJECTS",
+    "GIT_OBJECT_DIRECTORY",
+    "GIT_PREFIX",
+    "GIT_QUARANTINE_PATH",
+    "GIT_REPLACE_REF_BASE",
+    "GIT_SHALLOW_FILE",
+    "GIT_WORK_TREE",
+    "GIT_PROTOCOL",
+];
+
+/// Git without the variables of a repository whose git may have started this process.
+pub(crate) fn git() -> Command {
+    let mut command = Command::new("git");
+    for name in OF_REPOSITORY {
+        command.env_remove(name);
+    }
+    command
+}
+
+fn place(doing: &str) -> Result<TemporaryDirectory, CommandError> {
+    TemporaryDirectory::new().map_err(|error| CommandError::file(doing, &error))
+}
+
+/// Runs a program, and shows its messages only if it fails.
+fn run_quietly(mut command: Command, program: &str, doing: &str) -> Result<(), CommandError> {
+    match command.stdin(Stdio::null()).output() {
+        Ok(output) if output.status.success() => Ok(()),
+        Ok(output) => {
+            let said = String::from_utf8_lossy(&output.stderr);
+            // Lines of ssh end with `\r\n`.
+            let lines: Vec<&str> = said.lines().map(str::trim_end).collect();
+            Err(CommandError::new(
+                code::FILE,
+                doing,
+                lines.join("\n").trim(),
+            ))
+        }
+        Err(error) => Err(not_started(program, doing, &error)),
+    }
+}
+
+/// Runs a program that reports its own errors, and may ask for a password.
+fn run(mut command: Command, program: &str, doing: &str) -> Result<(), CommandError> {
+    match command.status() {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => {
+            let why = format!("{program} ended with {status}; its own message is above");
+            Err(CommandError::new(code::FILE, doing, why))
+        }
+        Err(error) => Err(not_started(program, doing, &error)),
+    }
+}
+
+fn not_started(program: &str, doing: &str, error: &io::Error) -> CommandError {
+    let why = format!("could not start {program}: {error}");
+    let next = format!("install it: apt-get install {program}");
+    CommandError::new(code::FILE, doing, why).next(next)
+}
+
+/// The address without its credentials.
+fn without_password(address: &str) -> String {
+    let Some((scheme, rest)) = address.split_once("://") else {
+        return address.to_owned();
+    };
+    match rest.split_once('@') {
+        Some((login, host)) if !login.contains('/') => format!("{scheme}://{host}"),
+        _ => address.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn what_was_fetched_shows_no_file_of_this_machine() {
+        let place = place("test").unwrap();
+        let directory = place.path().to_owned();
+        fs::write(directory.join("own.yml"), "").unwrap();
+        symlink("own.yml", directory.join("manifest.yaml")).unwrap();
+        let source = Source {
+            directory: directory.clone(),
+            is_repository: true,
+            fetched: Some(place),
+        };
+        source.check_links("deploy").unwrap();
+        symlink("/etc/passwd", directory.join("manifest.yml")).unwrap();
+        let refused = source.check_links("deploy").unwrap_err();
+        assert!(refused.why.contains("`manifest.yml` is a link"));
+    }
+
+    #[test]
+    fn addresses_are_told_from_directories_and_keep_no_password() {
+        for address in [
+            "https://example.com/a.git",
+            "git@example.com:a/b",
+            "ssh://x/y",
+        ] {
+            assert!(is_repository(address), "{address}");
+        }
+        for directory in [".", "shop", "/srv/a:b", "a/b@c:d", "C:"] {
+            assert!(!is_repository(directory), "{directory}");
+        }
+        assert_eq!(
+            without_password("https://me:secret@example.com/a"),
+            "https://example.com/a"
+        );
+        assert_eq!(without_password("git@example.com:a"), "git@example.com:a");
+    }
+}

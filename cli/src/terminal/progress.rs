@@ -1,0 +1,188 @@
+//! Prints progress to stderr: a bar on a terminal, plain lines elsewhere, and nothing for programs.
+
+use std::cell::RefCell;
+use std::io::{IsTerminal as _, Write as _};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use common::size::ByteSize;
+use host::printable;
+use indicatif::{ProgressBar, ProgressStyle};
+
+use super::output::Output;
+
+/// Redraws of a spinner per second; terminals show no more.
+const TICK: Duration = Duration::from_millis(120);
+
+/// The time between two progress lines, where a bar cannot be shown.
+const LINE_EVERY: Duration = Duration::from_secs(5);
+
+/// Prints progress.
+#[derive(Debug)]
+pub(crate) struct Progress {
+    mode: Mode,
+    bar: RefCell<Option<ProgressBar>>,
+    /// The task whose progress is printed in lines: its name and its size.
+    bytes: RefCell<(String, u64)>,
+}
+
+/// Who reads the progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mode {
+    /// A person at a terminal.
+    Terminal,
+    /// A file or a pipe.
+    Lines,
+    /// A program that expects only JSON.
+    Silent,
+}
+
+impl Progress {
+    /// Chooses the kind of progress by the output's format and by what stderr is.
+    pub(crate) fn new(output: Output) -> Self {
+        let mode = if output.is_json() {
+            Mode::Silent
+        } else if std::io::stderr().is_terminal() {
+            Mode::Terminal
+        } else {
+            Mode::Lines
+        };
+        Self {
+            mode,
+            bar: RefCell::new(None),
+            bytes: RefCell::default(),
+        }
+    }
+
+    /// Prints a permanent line.
+    pub(crate) fn line(&self, text: &str) {
+        let text = printable(text);
+        match self.mode {
+            Mode::Silent => {}
+            Mode::Lines => write_stderr(&text),
+            Mode::Terminal => match self.bar.borrow().as_ref() {
+                Some(bar) => bar.println(text),
+                None => write_stderr(&text),
+            },
+        }
+    }
+
+    /// Shows a spinner with `text` on a terminal. It replaces the previous one.
+    pub(crate) fn spin(&self, text: &str) {
+        match self.mode {
+            Mode::Silent | Mode::Lines => {}
+            Mode::Terminal => {
+                self.clear();
+                let bar = ProgressBar::new_spinner().with_message(text.to_owned());
+                bar.enable_steady_tick(TICK);
+                *self.bar.borrow_mut() = Some(bar);
+            }
+        }
+    }
+
+    /// Starts a bar over `total` bytes.
+    pub(crate) fn begin_bytes(&self, text: &str, total: u64) {
+        match self.mode {
+            Mode::Silent => {}
+            Mode::Lines => {
+                write_stderr(&format!("{text} ({}) …", ByteSize(total)));
+                self.bytes.replace((text.to_owned(), total));
+            }
+            Mode::Terminal => {
+                self.clear();
+                let style = ProgressStyle::with_template(
+                    "{msg} [{bar:30}] {bytes}/{total_bytes} {bytes_per_sec} {eta}",
+                )
+                .expect("the template is constant and valid")
+                .progress_chars("=> ");
+                let bar = ProgressBar::new(total)
+                    .with_style(style)
+                    .with_message(text.to_owned());
+                *self.bar.borrow_mut() = Some(bar);
+            }
+        }
+    }
+
+    /// Removes the bar or spinner.
+    pub(crate) fn clear(&self) {
+        if let Some(bar) = self.bar.borrow_mut().take() {
+            bar.finish_and_clear();
+        }
+    }
+
+    /// A function that moves the current bar. It can be called from any thread, as often as needed.
+    pub(crate) fn position(&self) -> impl Fn(u64) + Send + Sync + use<> {
+        let bar = self.bar.borrow().clone();
+        let lines = (self.mode == Mode::Lines).then(|| Lines::new(self.bytes.borrow().clone()));
+        move |position| {
+            if let Some(bar) = &bar {
+                bar.set_position(position);
+            }
+            if let Some(line) = lines
+                .as_ref()
+                .and_then(|lines| lines.at(position, Instant::now()))
+            {
+                write_stderr(&line);
+            }
+        }
+    }
+}
+
+/// Prints progress as lines.
+struct Lines {
+    text: String,
+    total: u64,
+    begun: Instant,
+    /// The number of lines that should have been printed by now.
+    due: AtomicU64,
+}
+
+impl Lines {
+    fn new((text, total): (String, u64)) -> Self {
+        Self {
+            text,
+            total,
+            begun: Instant::now(),
+            due: AtomicU64::new(0),
+        }
+    }
+
+    /// The next line, if it is due.
+    fn at(&self, position: u64, now: Instant) -> Option<String> {
+        let due = now.duration_since(self.begun).as_secs() / LINE_EVERY.as_secs();
+        if self.due.fetch_max(due, Ordering::Relaxed) >= due {
+            return None;
+        }
+        let percent = u128::from(position) * 100 / u128::from(self.total.max(1));
+        let total = ByteSize(self.total).to_string();
+        Some(format!("{}: {} % of {total}", self.text, percent.min(100)))
+    }
+}
+
+impl Drop for Progress {
+    fn drop(&mut self) {
+        self.clear();
+    }
+}
+
+/// Prints a line to stderr. Failures are ignored, because there is nowhere to report them.
+pub(crate) fn write_stderr(text: &str) {
+    writeln!(std::io::stderr().lock(), "{text}").unwrap_or_default();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_says_every_few_seconds_how_far_it_is() {
+        let lines = Lines::new(("uploading".to_owned(), 200 << 20));
+        let after = |seconds| lines.begun + Duration::from_secs(seconds);
+
+        assert_eq!(lines.at(1 << 20, after(4)), None);
+        let line = "uploading: 25 % of 200.00 MiB";
+        assert_eq!(lines.at(50 << 20, after(5)).as_deref(), Some(line));
+        assert_eq!(lines.at(51 << 20, after(9)), None);
+        assert!(lines.at(100 << 20, after(11)).is_some());
+    }
+}

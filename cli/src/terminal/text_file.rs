@@ -1,0 +1,49 @@
+//! Reads a small text file that a user names, such as a key or a certificate.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::Path;
+
+use super::value::STANDARD_STREAM;
+use crate::error::{CommandError, code};
+
+/// More than a bundle of all public root certificates.
+const MAX_BYTES: u64 = 1024 * 1024;
+
+/// The text of a file, or of standard input for `-`, in any encoding that editors save.
+pub(crate) fn read(path: &Path) -> Result<String, CommandError> {
+    let bytes = bytes(path)?;
+    // Only comments can be in a legacy encoding: keys and certificates are ASCII.
+    let text = common::text::decode(&bytes);
+    Ok(text.unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned()))
+}
+
+/// The same for a page that people will read, where a legacy encoding is an error.
+pub(crate) fn read_page(path: &Path) -> Result<String, CommandError> {
+    let refuse =
+        |why: String| CommandError::new(code::FILE, format!("read {}", path.display()), why);
+    match common::text::decode(&bytes(path)?) {
+        Ok(text) if text.trim().is_empty() => Err(refuse("it is empty".to_owned())),
+        Ok(text) => Ok(text),
+        Err(error) => Err(refuse(format!("line {}: {error}", error.line))),
+    }
+}
+
+fn bytes(path: &Path) -> Result<Vec<u8>, CommandError> {
+    let doing = format!("read {}", path.display());
+    let mut bytes = Vec::new();
+    let read = if path == Path::new(STANDARD_STREAM) {
+        io::stdin().take(MAX_BYTES + 1).read_to_end(&mut bytes)
+    } else {
+        File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes))
+    };
+    read.map_err(|error| CommandError::file(&doing, &error))?;
+    if bytes.len() as u64 > MAX_BYTES {
+        return Err(CommandError::new(
+            code::FILE,
+            doing,
+            "it is larger than 1 MiB",
+        ));
+    }
+    Ok(bytes)
+}

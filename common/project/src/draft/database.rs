@@ -1,0 +1,183 @@
+//! Databases that a project's files name, which become services of the cluster.
+
+use std::collections::BTreeMap;
+
+use common::manifest::service::{MYSQL, POSTGRES, REDIS};
+use common::manifest::variable_name;
+use common::suggestions::SERVICES_MAX;
+
+use super::{Draft, label};
+
+/// The endings of variables that belong to a host's variable, and their credentials. Longer endings come first.
+pub(crate) const PARTS: [(&str, &str); 10] = [
+    ("PORT", "{port}"),
+    ("USERNAME", "{username}"),
+    ("USER", "{username}"),
+    ("LOGIN", "{username}"),
+    ("PASSWORD", "{password}"),
+    ("PASSWD", "{password}"),
+    ("PASS", "{password}"),
+    ("DATABASE", "{database}"),
+    ("NAME", "{database}"),
+    ("DB", "{database}"),
+];
+
+/// A database.
+#[derive(Clone, Debug)]
+pub(crate) struct Database {
+    /// Its name in the project's file, which is also its host there.
+    pub(crate) name: String,
+    pub(crate) plugin: &'static str,
+    /// Variables made from its credentials.
+    pub(crate) env: BTreeMap<String, String>,
+    /// False if the file does not show that the application uses it.
+    pub(crate) is_used: bool,
+    /// The file that it comes from.
+    pub(crate) why: String,
+}
+
+impl Database {
+    pub(crate) fn new(name: &str, plugin: &'static str, why: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            plugin,
+            env: BTreeMap::new(),
+            is_used: true,
+            why: why.to_owned(),
+        }
+    }
+
+    /// The plugin for an image or an add-on, such as `postgres`, `heroku-redis` or `jawsdb`.
+    pub(crate) fn plugin_of(product: &str) -> Option<&'static str> {
+        match product.trim_start_matches("heroku-") {
+            "postgres" | "postgresql" | "postgis" | "pgvector" => Some(POSTGRES),
+            "mysql" | "mariadb" | "jawsdb" | "jawsdb-maria" | "cleardb" => Some(MYSQL),
+            "redis" | "valkey" | "rediscloud" => Some(REDIS),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn set(&mut self, variable: &str, template: &str) {
+        if variable_name(variable).is_ok() && variable != "PORT" && !variable.starts_with("PM_") {
+            self.env.insert(variable.to_owned(), template.to_owned());
+        }
+    }
+
+    /// Sets `HOST`, `PORT` and these other endings after a prefix.
+    pub(crate) fn set_parts(&mut self, prefix: &str, endings: &[&str]) {
+        self.set(&format!("{prefix}HOST"), "{hostname}");
+        for (ending, template) in PARTS
+            .iter()
+            .filter(|(ending, _)| *ending == "PORT" || endings.contains(ending))
+        {
+            self.set(&format!("{prefix}{ending}"), template);
+        }
+    }
+
+    /// Takes over the variables of a container that lead to this database by its name.
+    pub(crate) fn adopt(&mut self, variables: &[(String, Option<String>)]) {
+        for (variable, value) in variables {
+            let value = value.as_deref().unwrap_or_default();
+            // `${DB_HOST:-db}`
+            let default = value
+                .strip_prefix("${")
+                .and_then(|rest| rest.strip_suffix('}')?.split_once('-'));
+            let value = default.map_or(value, |(_, default)| default);
+            if let Some((scheme, rest)) = value.split_once("://") {
+                let host = rest
+                    .rsplit('@')
+                    .next()
+                    .and_then(|rest| rest.split([':', '/', '?']).next());
+                // One for tests must not lead to the live tables, which tests drop.
+                if self.is_host(host) && !variable.contains("TEST") {
+                    let options = rest.split_once('?').filter(|_| {
+                        self.plugin != REDIS && !scheme.starts_with("jdbc:") && !value.contains('$')
+                    });
+                    let options = options
+                        .map(|(_, options)| format!("?{options}"))
+                        .unwrap_or_default();
+                    self.set(variable, &(self.url_template(scheme) + &options));
+                }
+            } else if let Some(prefix) = ["HOSTNAME", "HOST", "SERVER"]
+                .iter()
+                .find_map(|end| variable.strip_suffix(end))
+                && self.is_host(value.split(':').next())
+            {
+                self.adopt_parts(variable, value, prefix, variables);
+            }
+        }
+        self.is_used |= !self.env.is_empty();
+    }
+
+    fn is_host(&self, host: Option<&str>) -> bool {
+        host.is_some_and(|host| host.trim_end_matches('.').eq_ignore_ascii_case(&self.name))
+    }
+
+    fn adopt_parts(
+        &mut self,
+        host: &str,
+        value: &str,
+        prefix: &str,
+        variables: &[(String, Option<String>)],
+    ) {
+        let has_port = value.contains(':');
+        self.set(
+            host,
+            if has_port {
+                "{hostname}:{port}"
+            } else {
+                "{hostname}"
+            },
+        );
+        if prefix.is_empty() {
+            return;
+        }
+        // The port is rarely the usual one here, and Redis has a password.
+        self.set(&format!("{prefix}PORT"), "{port}");
+        if self.plugin == REDIS {
+            self.set(&format!("{prefix}PASSWORD"), "{password}");
+        }
+        for (variable, _) in variables {
+            let part = PARTS
+                .iter()
+                .find(|(ending, _)| variable.strip_prefix(prefix) == Some(ending));
+            if let Some((_, template)) =
+                part.filter(|(_, template)| self.plugin != REDIS || *template != "{database}")
+            {
+                self.set(variable, template);
+            }
+        }
+    }
+
+    /// The scheme stays, because it may name a driver, as in `postgresql+asyncpg`.
+    fn url_template(&self, scheme: &str) -> String {
+        match self.plugin {
+            REDIS => "{url}".to_owned(),
+            _ if scheme.starts_with("jdbc:") => format!(
+                "{scheme}://{{hostname}}:{{port}}/{{database}}?user={{username}}&password={{password}}"
+            ),
+            _ => format!("{scheme}://{{username}}:{{password}}@{{hostname}}:{{port}}/{{database}}"),
+        }
+    }
+}
+
+/// Leaves out databases that would do harm, and gives the others the names of services.
+pub(crate) fn settle(draft: &mut Draft) {
+    for mut database in std::mem::take(&mut draft.databases) {
+        database.name = label(&database.name);
+        let Database {
+            name, plugin, why, ..
+        } = &database;
+        // With a database, its files would not be kept, although it may never use that.
+        let has_own_data = !database.is_used && *plugin != REDIS && !draft.keep.is_empty();
+        let is_surplus = draft.databases.len() == SERVICES_MAX
+            || draft.databases.iter().any(|other| other.name == *name);
+        if has_own_data || is_surplus {
+            draft.notice(format!(
+                "{why}: `{name}` is left out; if the application needs it, run `pm service create APP {name} --plugin {plugin}`"
+            ));
+        } else {
+            draft.databases.push(database);
+        }
+    }
+}

@@ -1,0 +1,246 @@
+//! Writes a draft as `manifest.yml`, with the reason for each line.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Write as _};
+
+use common::manifest::runtime;
+use common::suggestions::SERVICES_KEY;
+
+use super::database::Database;
+use super::{Command, Cron, Draft, Language, Process, Program};
+
+/// The beginning of the line with the kept paths.
+const KEEP: &str = "  keep: [";
+
+/// A concluded manifest without its kept paths and services. Only the cluster knows whether the application needs them.
+#[must_use]
+pub fn without_suggestions(manifest: &str) -> String {
+    let lines = manifest
+        .split_inclusive('\n')
+        .take_while(|line| !line.starts_with(SERVICES_KEY));
+    lines.filter(|line| !line.starts_with(KEEP)).collect()
+}
+
+/// The text of the manifest.
+pub(crate) fn manifest(draft: &Draft) -> String {
+    let mut text = "# What pm concluded from this project's files. Correct anything that is wrong.\nmanifest: {format: 1}\napplication:\n".to_owned();
+    // Writing to a string cannot fail.
+    application(&mut text, draft)
+        .and_then(|()| instances(&mut text, draft))
+        .and_then(|()| services(&mut text, draft))
+        .unwrap_or_default();
+    text
+}
+
+fn application(text: &mut String, draft: &Draft) -> fmt::Result {
+    writeln!(text, "  name: {}", quoted(&draft.name))?;
+    if let Some(home) = &draft.home {
+        writeln!(text, "  home: {}", quoted(home))?;
+    }
+    if let Some((_, why)) = draft.keep.first() {
+        let paths = draft.keep.iter().map(|(path, _)| quoted(&path.to_string()));
+        let paths = paths.collect::<Vec<String>>().join(", ");
+        writeln!(
+            text,
+            "{KEEP}{paths}]   # {why}; runs on one machine, and pauses at each deployment"
+        )?;
+    }
+    variables(text, "  ", &draft.env)?;
+    if !draft.apt.is_empty() {
+        writeln!(text, "  apt:")?;
+    }
+    for (name, why) in &draft.apt {
+        writeln!(text, "    - {}   # {why}", quoted(name))?;
+    }
+    if let Some(name) = &draft.release_type {
+        writeln!(text, "  release: {{instance: {}}}", quoted(name))?;
+    }
+    if !draft.prepare.is_empty() {
+        writeln!(text, "  prepare:")?;
+        if let Some(Language {
+            plugin,
+            version,
+            why,
+        }) = &draft.language
+        {
+            let version = quoted(version);
+            writeln!(
+                text,
+                "    runtime: {{plugin: {plugin}, version: {version}}}   # {why}"
+            )?;
+        }
+        writeln!(text, "    commands:")?;
+        script(text, "      ", "paasmaker.prepare.shell", &draft.prepare)?;
+    }
+    if !draft.release.is_empty() {
+        writeln!(text, "  release:\n    commands:")?;
+        commands(text, "      ", &draft.release)?;
+    }
+    Ok(())
+}
+
+fn instances(text: &mut String, draft: &Draft) -> fmt::Result {
+    writeln!(text, "instances:")?;
+    for process in &draft.processes {
+        let Process { name, why, .. } = process;
+        writeln!(text, "  - name: {name}   # {why}")?;
+        if let Some(quantity) = process.quantity {
+            writeln!(text, "    quantity: {quantity}")?;
+        }
+        if process.is_worker {
+            writeln!(text, "    standalone: true")?;
+        }
+        for (key, value) in &process.keys {
+            writeln!(text, "    {key}: {value}")?;
+        }
+        variables(text, "    ", &process.env)?;
+        if !process.startup.is_empty() {
+            writeln!(text, "    startup:")?;
+            script(text, "      ", "paasmaker.startup.shell", &process.startup)?;
+        }
+        let language = process.language.as_ref().or(draft.language.as_ref());
+        runs(text, process, language)?;
+        if let Some((signal, seconds)) = &process.stop {
+            writeln!(text, "    stop: {{signal: {signal}, grace: {seconds}s}}")?;
+        }
+        if !process.crons.is_empty() {
+            writeln!(text, "    crons:")?;
+        }
+        for Cron {
+            runspec,
+            command,
+            why,
+        } in &process.crons
+        {
+            let command = quoted(&launched(command));
+            writeln!(
+                text,
+                "      - runspec: {}   # {why}\n        command: {command}",
+                quoted(runspec)
+            )?;
+        }
+    }
+    Ok(())
+}
+
+fn services(text: &mut String, draft: &Draft) -> fmt::Result {
+    if !draft.databases.is_empty() {
+        writeln!(
+            text,
+            "{SERVICES_KEY}:   # their variables replace those with the same names above"
+        )?;
+    }
+    for Database {
+        name,
+        plugin,
+        env,
+        why,
+        ..
+    } in &draft.databases
+    {
+        writeln!(
+            text,
+            "  - name: {}   # {why}\n    plugin: {plugin}",
+            quoted(name)
+        )?;
+        variables(text, "    ", env)?;
+    }
+    Ok(())
+}
+
+fn runs(text: &mut String, process: &Process, language: Option<&Language>) -> fmt::Result {
+    let program = &process.program;
+    let (own, parameter, value) = match program {
+        Program::Files(root) => (Some((runtime::STATIC, "1")), "document_root", root.clone()),
+        Program::Pages(root) => {
+            let is_php = language.is_some_and(|language| language.plugin == runtime::PHP);
+            let own = (!is_php).then_some((runtime::PHP, runtime::LATEST));
+            (own, "document_root", root.clone())
+        }
+        Program::Shell(command) => (None, "launch_command", launched(command)),
+        Program::Image(keys) => {
+            writeln!(
+                text,
+                "    runtime:\n      plugin: {}\n      version: 1\n      parameters:",
+                runtime::IMAGE
+            )?;
+            return keys
+                .iter()
+                .try_for_each(|(key, value)| writeln!(text, "        {key}: {value}"));
+        }
+    };
+    let language = language.map(|language| (language.plugin, language.version.as_str()));
+    let (plugin, version) = own.or(language).unwrap_or((runtime::SHELL, "1"));
+    writeln!(
+        text,
+        "    runtime:\n      plugin: {plugin}\n      version: {}",
+        quoted(version)
+    )?;
+    // The same as on Heroku: some applications load slowly, especially during a build.
+    let limit = match (program, process.is_worker) {
+        (Program::Shell(_), false) => ", start_timeout: 60s",
+        _ => "",
+    };
+    writeln!(
+        text,
+        "      parameters: {{{parameter}: {}{limit}}}",
+        quoted(&value)
+    )
+}
+
+fn variables(text: &mut String, margin: &str, all: &BTreeMap<String, String>) -> fmt::Result {
+    if !all.is_empty() {
+        writeln!(text, "{margin}env:")?;
+    }
+    for (name, value) in all {
+        writeln!(text, "{margin}  {}: {}", quoted_name(name), quoted(value))?;
+    }
+    Ok(())
+}
+
+fn script(text: &mut String, margin: &str, plugin: &str, all: &[Command]) -> fmt::Result {
+    writeln!(
+        text,
+        "{margin}- plugin: {plugin}\n{margin}  parameters:\n{margin}    commands:"
+    )?;
+    commands(text, &format!("{margin}      "), all)
+}
+
+fn commands(text: &mut String, margin: &str, all: &[Command]) -> fmt::Result {
+    for Command { text: command, why } in all {
+        writeln!(text, "{margin}- {}   # {why}", quoted(command))?;
+    }
+    Ok(())
+}
+
+/// Quotes text for YAML and JSON.
+fn quoted(text: &str) -> String {
+    serde_json::Value::from(text).to_string()
+}
+
+/// The name of a variable, which rarely needs quotation marks.
+fn quoted_name(name: &str) -> String {
+    let is_word = |one: char| one.is_ascii_alphanumeric() || one == '_';
+    match name.starts_with(|first: char| first.is_ascii_alphabetic()) && name.chars().all(is_word) {
+        true => name.to_owned(),
+        false => quoted(name),
+    }
+}
+
+/// Converts a command for a shell to a launch command.
+fn launched(command: &str) -> String {
+    let escaped = taking_over(command)
+        .replace('\'', r"'\''")
+        .replace('%', "%%");
+    format!("bash -c '{escaped}'")
+}
+
+/// Lets a simple command replace the shell, so that it receives signals directly.
+pub(crate) fn taking_over(command: &str) -> String {
+    let first = command.split_whitespace().next().unwrap_or_default();
+    let is_simple = !first.contains('=')
+        && !["exec", "cd", "."].contains(&first)
+        && !command.contains([';', '&', '|', '\n']);
+    let exec = if is_simple { "exec " } else { "" };
+    format!("{exec}{command}")
+}

@@ -1,0 +1,216 @@
+//! Users, groups and their roles, and the login provider.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{Endpoint, Json, NoQuery};
+use crate::digest::Digest;
+use crate::id::{ApplicationId, WorkspaceStub};
+use crate::rights::UserRole;
+use crate::time::{Span, Timestamp};
+use crate::user::PersonName;
+
+/// List the users.
+pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<PersonView>>> =
+    Endpoint::get("/v1/people", "list the people", "List the users")
+        .role(UserRole::Admin)
+        .fresh();
+
+/// Invite a user, or let one who lost the password choose a new one.
+pub const INVITE: Endpoint<(), NoQuery, Json<InvitePerson>, Json<PersonView>> = Endpoint::post(
+    "/v1/people",
+    "invite the user",
+    "Invite a user, or let one choose a new password",
+)
+.answers(201);
+
+/// Remove a user, and end the user's sessions and running commands.
+pub const REMOVE: Endpoint<PersonName, RemovalQuery, (), ()> = Endpoint::delete(
+    "/v1/people/{person}",
+    "remove the user",
+    "Remove a user and end all sessions",
+)
+.answers(204);
+
+/// Assign a role to a user or a group, or remove one.
+pub const SET_ROLE: Endpoint<(), NoQuery, Json<SetRole>, ()> = Endpoint::put(
+    "/v1/roles",
+    "change the role",
+    "Assign a role to a user or a group, or remove one",
+)
+.answers(204);
+
+/// List the groups that have roles.
+pub const GROUPS: Endpoint<(), NoQuery, (), Json<Vec<GroupView>>> = Endpoint::get(
+    "/v1/groups",
+    "list the groups",
+    "List the provider's groups that have roles",
+)
+.role(UserRole::Admin)
+.fresh();
+
+/// Choose the OpenID Connect provider for logins.
+pub const SET_PROVIDER: Endpoint<(), NoQuery, Json<ProviderView>, ()> = Endpoint::put(
+    "/v1/provider",
+    "change the provider",
+    "Choose the OpenID Connect provider for logins",
+)
+.answers(204);
+
+/// Show the provider to anyone who wants to log in.
+pub const PROVIDER: Endpoint<(), NoQuery, (), Json<ProviderView>> = Endpoint::get(
+    "/v1/provider",
+    "look up the login provider",
+    "Show the OpenID Connect provider for logins",
+)
+.access(super::Access::Public);
+
+/// A request to invite a user.
+///
+/// The client generates the invitation's secret, so the cluster never sees it. Whoever presents it may choose the
+/// password.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct InvitePerson {
+    /// The login name.
+    pub name: PersonName,
+    /// SHA-256 of the invitation's secret, in hexadecimal. The secret must have at least 32 random characters.
+    pub hash: Digest,
+    /// How long the invitation is valid, in milliseconds; at most [`INVITATION_TTL_MAX`].
+    pub ttl: Span,
+    /// The first role. A user without any role sees nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<GrantedRole>,
+}
+
+/// The longest validity of an invitation: 30 days.
+pub const INVITATION_TTL_MAX: Span = Span::seconds(30 * 24 * 3600);
+
+/// A role, and what it applies to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "RoleGiven")]
+pub struct GrantedRole {
+    /// The role.
+    pub role: UserRole,
+    /// The workspace that it is limited to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workspace: Option<WorkspaceStub>,
+    /// The application that it is limited to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub application: Option<ApplicationId>,
+}
+
+/// A request to assign or remove a role.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetRole {
+    /// The user; give either this or `group`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub person: Option<PersonName>,
+    /// The provider's group whose members get the role.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
+    /// The role; omit it to remove the present one in this scope.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<UserRole>,
+    /// The workspace that it is limited to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workspace: Option<WorkspaceStub>,
+    /// The application that it is limited to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub application: Option<ApplicationId>,
+}
+
+/// How to treat the tokens of the user to remove.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct RemovalQuery {
+    /// `true`: keep the tokens that the user created for programs. They then belong to the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_tokens: Option<bool>,
+}
+
+/// A role of a user or a group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RoleView {
+    /// The role.
+    pub role: UserRole,
+    /// The workspace that it is limited to, if any.
+    pub workspace: Option<WorkspaceStub>,
+    /// The application that it is limited to, if any.
+    pub application: Option<String>,
+}
+
+/// A user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PersonView {
+    /// The login name.
+    pub name: PersonName,
+    /// The user's roles, including those of the groups.
+    pub roles: Vec<RoleView>,
+    /// The groups that the provider reported at the last login.
+    pub groups: Vec<String>,
+    /// How the user logs in.
+    pub logs_in: LoginKind,
+    /// True if logins with the password need a code too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_second_factor: bool,
+    /// When the invitation expires, if it has not been used.
+    pub invited_until: Option<Timestamp>,
+    /// When the user was invited or first logged in.
+    pub created: Timestamp,
+    /// The user or token that sent the invitation.
+    pub created_by: Option<String>,
+    /// The time of the last login.
+    pub last_login: Option<Timestamp>,
+    /// The number of open sessions.
+    pub sessions: u64,
+    /// The names of the tokens that the user created.
+    pub tokens: Vec<String>,
+}
+
+/// How a user logs in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(rename = "LogsIn")]
+pub enum LoginKind {
+    /// Not at all yet: the invitation has not been used.
+    Invited,
+    /// With a password.
+    Password,
+    /// In the browser, through the provider.
+    Provider,
+}
+
+/// A group that has roles.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct GroupView {
+    /// The group's name at the provider.
+    pub name: String,
+    /// The roles of its members.
+    pub roles: Vec<RoleView>,
+}
+
+/// An OpenID Connect provider.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ProviderView {
+    /// The URL of the provider, below which `.well-known/openid-configuration` is; omitted if users log in only with
+    /// passwords.
+    pub issuer: Option<String>,
+    /// The client ID of the cluster at the provider: a public client, without a secret.
+    #[serde(default)]
+    pub client: String,
+    /// The claim that lists the groups.
+    #[serde(default = "usual_claim")]
+    pub groups_claim: String,
+    /// True if only the provider's administrators can change addresses. Then unverified addresses are accepted too.
+    #[serde(default)]
+    pub trusts_addresses: bool,
+}
+
+/// The claim that lists the groups at most providers.
+#[must_use]
+pub fn usual_claim() -> String {
+    "groups".to_owned()
+}

@@ -1,0 +1,261 @@
+//! Directories and files of the package that persist across versions (`application.keep`).
+//!
+//! They are stored in an ordinary directory service, [`SERVICE`], under their own paths. So placement, backups,
+//! restores and moves need not know about them.
+//!
+//! To read how a path is first kept, read `pacemaker/core/src/applications/keep.rs`, which stops the instances that
+//! wrote to it, and then `heart/src/keep.rs`, which carries their files over.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::Path;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::FILESYSTEM;
+use crate::application::{HOME, ServiceSpec, VersionSpec};
+use crate::id::{InstanceId, PluginName, ServiceName};
+use crate::secret::Hidden;
+
+/// The usual extensions of SQLite databases.
+pub const SQLITE_EXTENSIONS: [&str; 3] = [".sqlite3", ".sqlite", ".db"];
+
+/// The name of the directory service that stores kept paths.
+pub const SERVICE: &str = "kept";
+
+/// The key in a manifest, as notices name it.
+pub const KEY: &str = "application.keep";
+
+/// The directory in that service in which files are collected before they are moved into place.
+pub const STAGE: &str = ".pm-carrying";
+
+/// Kept paths of one version. Each is a mount in every sandbox; real applications need fewer than ten.
+pub const PATHS_MAX: usize = 64;
+
+/// Bytes of a kept path. Every version in the replicated state stores them.
+const PATH_MAX_BYTES: usize = 255;
+
+/// The cost of keeping files, for notices.
+pub const COST: &str = "all instances run on one machine, and requests wait during each deployment, because the old release stops before the new one starts";
+
+/// A path below the application's directory, without `.`, `..` or a leading slash.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(try_from = "String", into = "String")]
+pub struct KeptPath(String);
+
+/// Why a path cannot be kept.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages say it")]
+pub enum KeepError {
+    #[error("the application's whole directory cannot be kept: name those that have data")]
+    Everything,
+    #[error("only paths below {0} can be kept: write one such as `data`, without `..`")]
+    Outside(String),
+    #[error("patterns and variables are not expanded: name the directory or the file")]
+    Pattern,
+    #[error("directories are separated by `/`, not by a backslash")]
+    Backslash,
+    #[error("these look like several paths: list them one by one")]
+    Several,
+    #[error(
+        "a path can have at most {PATH_MAX_BYTES} bytes, no control characters, and no spaces around `/`"
+    )]
+    Unusable,
+    #[error("the name `{STAGE}` is reserved")]
+    Reserved,
+    #[error("at most {PATHS_MAX} paths can be kept: keep a directory that contains them")]
+    TooMany,
+    #[error("kept paths are stored in a directory `{SERVICE}`, but another service has this name")]
+    NameTaken,
+    #[error("`filesystemlinker` links `{0}`: keep exactly this path, or one outside of it")]
+    Linked(String),
+}
+
+impl KeptPath {
+    /// Reads any usual spelling, such as `./data/`, `~/data` or `/app/data`. `home` is the application's directory.
+    ///
+    /// # Errors
+    /// If it is not a single path below `home`.
+    pub fn parse(text: &str, home: &str) -> Result<Self, KeepError> {
+        let text = text.trim();
+        if text.len() > PATH_MAX_BYTES || text.contains(char::is_control) {
+            return Err(KeepError::Unusable);
+        } else if text.contains(['*', '?', '$']) {
+            return Err(KeepError::Pattern);
+        } else if text.contains('\\') {
+            return Err(KeepError::Backslash);
+        } else if text.contains(", ") {
+            return Err(KeepError::Several);
+        }
+        let outside = || KeepError::Outside(home.to_owned());
+        let start = if text.starts_with('/') { home } else { "~" };
+        let relative = match Path::new(text).strip_prefix(start) {
+            Ok(below) => below.to_str().unwrap_or_default(),
+            Err(_) if text.starts_with('/') => return Err(outside()),
+            Err(_) => text,
+        };
+        let names = relative.split('/');
+        let names: Vec<&str> = names.filter(|name| !["", "."].contains(name)).collect();
+        match names.first() {
+            None => return Err(KeepError::Everything),
+            Some(&STAGE) => return Err(KeepError::Reserved),
+            // These would be read as another path the next time.
+            Some(&"~") => return Err(outside()),
+            Some(_) if names.iter().any(|name| name.trim() != *name) => {
+                return Err(KeepError::Unusable);
+            }
+            Some(_) if names.contains(&"..") => return Err(outside()),
+            Some(_) => {}
+        }
+        let mut path = Self(names.join("/"));
+        if text.ends_with('/') && !path.is_directory() {
+            path.0.push('/');
+        }
+        Ok(path)
+    }
+
+    /// The path without a slash at its end.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        Path::new(self.0.trim_end_matches('/'))
+    }
+
+    /// True if it is created as a directory when nothing exists there: it ends with a slash, or has no extension.
+    #[must_use]
+    pub fn is_directory(&self) -> bool {
+        self.0.ends_with('/') || self.path().extension().is_none()
+    }
+
+    /// True if `other` is this path, or is below it.
+    #[must_use]
+    pub fn covers(&self, other: &Self) -> bool {
+        other.path().starts_with(self.path())
+    }
+
+    /// True if one of `kept` covers this path.
+    #[must_use]
+    pub fn is_in(&self, kept: &[Self]) -> bool {
+        kept.iter().any(|one| one.covers(self))
+    }
+}
+
+impl TryFrom<String> for KeptPath {
+    type Error = KeepError;
+
+    fn try_from(text: String) -> Result<Self, KeepError> {
+        Self::parse(&text, HOME)
+    }
+}
+
+impl From<KeptPath> for String {
+    fn from(path: KeptPath) -> Self {
+        path.0
+    }
+}
+
+impl fmt::Display for KeptPath {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// Lists paths for a message: "`data`, `db.sqlite3`".
+#[must_use]
+pub fn in_words(paths: &[KeptPath]) -> String {
+    let each: Vec<String> = paths.iter().map(|path| format!("`{path}`")).collect();
+    each.join(", ")
+}
+
+impl VersionSpec {
+    /// Keeps more paths, and adds the service that stores them. If it is the first directory, all types become
+    /// exclusive. `keep` takes over from a `filesystemlinker` for the same path.
+    ///
+    /// # Errors
+    /// If the paths conflict with the rest of the version, which may have been changed by then.
+    pub fn keep_also(&mut self, paths: &[KeptPath]) -> Result<(), KeepError> {
+        for path in paths {
+            if !path.is_in(&self.keep) {
+                self.unlink(path)?;
+                self.keep.retain(|known| !path.covers(known));
+                self.keep.push(path.clone());
+            }
+        }
+        if self.keep.len() > PATHS_MAX {
+            return Err(KeepError::TooMany);
+        }
+        if self.keep.is_empty() || self.add_directory(SERVICE) {
+            Ok(())
+        } else {
+            Err(KeepError::NameTaken)
+        }
+    }
+
+    /// Adds a directory service of the platform, unless it exists. If it is the first directory, all types become
+    /// exclusive. Returns false if another kind of service has the name.
+    pub(crate) fn add_directory(&mut self, name: &'static str) -> bool {
+        if let Some(service) = self.services.iter().find(|one| one.name.as_str() == name) {
+            return service.is_directory();
+        }
+        if !self.services.iter().any(ServiceSpec::is_directory) {
+            for instance_type in &mut self.instance_types {
+                instance_type.exclusive = true;
+            }
+        }
+        self.services.push(service(name));
+        true
+    }
+
+    /// Removes the command of a `filesystemlinker` for a path. It would delete the kept files to make its link.
+    fn unlink(&mut self, path: &KeptPath) -> Result<(), KeepError> {
+        let linked = |command: &str| {
+            let (quoted, _) = command.strip_prefix("[ -L ")?.split_once(" ] || { mkdir")?;
+            KeptPath::parse(quoted.trim_matches('\''), HOME).ok()
+        };
+        let types = self.instance_types.iter_mut();
+        for script in types.flat_map(|one| &mut one.startup) {
+            let commands = &mut script.commands;
+            commands.retain(|one| linked(one).is_none_or(|other| other.path() != path.path()));
+            let mut others = commands.iter().filter_map(|one| linked(one));
+            if let Some(other) = others.find(|other| other.covers(path) || path.covers(other)) {
+                return Err(KeepError::Linked(other.0));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn service(name: &'static str) -> ServiceSpec {
+    ServiceSpec {
+        name: ServiceName::parse(name).expect("the name is valid"),
+        plugin: PluginName::parse(FILESYSTEM).expect("the name is valid"),
+        parameters: Hidden::default(),
+        env: BTreeMap::new(),
+        extensions: Vec::new(),
+        standby: false,
+    }
+}
+
+/// The kept paths of a process, in its node's assignment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AssignedKeep {
+    /// The name of the directory that stores them, as in [`directory_name`](crate::assignment::directory_name).
+    pub directory: String,
+    /// The paths.
+    pub paths: Vec<KeptPath>,
+    /// Those of the paths whose files must first be carried over from `writers`, unless that has been done.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub carried: Vec<KeptPath>,
+    /// The instances that wrote to these paths before they were kept.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub writers: Vec<InstanceId>,
+}
+
+/// Files that an instance has written where they do not persist.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UnkeptFiles {
+    /// The directory or file that would have to be kept.
+    pub path: String,
+    /// The size of the files in bytes.
+    pub bytes: u64,
+}

@@ -1,0 +1,433 @@
+//! Checks that involve several values of a manifest, such as unique names, or standalone types without anything that
+//! needs a port.
+//!
+//! Documents with other faults are checked too, so that all faults are reported together. Missing values are skipped.
+
+mod containers;
+mod routing;
+mod serving;
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry as Slot;
+
+use super::excerpt::excerpt;
+use super::fault::Faults;
+use super::format::plugins::LASTING_DIRECTORIES;
+use super::path::Path;
+use super::rule::routed_hostname;
+use super::runtime::{self, DOCUMENT_ROOT, LAUNCH_COMMAND};
+use super::service;
+use super::tree::{Node, Position, Scalar};
+use crate::application::HOME;
+use crate::application::keep::KeptPath;
+use crate::launch::shell::{Effect, ForShell, meant_for_a_shell};
+use crate::launch::{self, LaunchError};
+
+/// Checks the whole document.
+pub(super) fn check(root: &Node, faults: &mut Faults) {
+    let prepare = root.get("application").and_then(|node| node.get("prepare"));
+    let scripts = prepare.and_then(|prepare| prepare.get("commands"));
+    if let Some(linker) = scripts.and_then(linker) {
+        let path = Path::root()
+            .key("application")
+            .key("prepare")
+            .key("commands");
+        let message =
+            "persistent directories exist only when instances start: move this to `startup`";
+        faults.push(linker.place, &path, message);
+    }
+    if let Some(runtime) = prepare.and_then(|prepare| prepare.get("runtime")) {
+        let path = Path::root().key("application").key("prepare");
+        note_ended(runtime, &path.key("runtime"), faults);
+    }
+    if let Some(application) = root.get("application") {
+        check_keep(application, faults);
+    }
+    containers::check(root, faults);
+    serving::check(root, faults);
+    routing::check(root, faults);
+    let instances = root.get("instances").map(Node::items).unwrap_or_default();
+    let services = root.get("services").map(Node::items).unwrap_or_default();
+    let mut type_names = Names::new("instance type");
+    let mut service_names = Names::new("service");
+    let mut hostnames = Names::new("hostname");
+    for (index, instance) in instances.iter().enumerate() {
+        let path = Path::root().key("instances").index(index);
+        // Names become part of hostnames, which are not case-sensitive.
+        type_names.claim(
+            instance.get("name"),
+            &path.key("name"),
+            str::to_ascii_lowercase,
+            faults,
+        );
+        claim_hostnames(instance, &path, &mut hostnames, faults);
+        check_crons(instance, &path, faults);
+        check_shell_words(instance, &path, faults);
+        if let Some(linker) = instance.get("startup").and_then(linker)
+            && !services.iter().any(|service| is_directory(service))
+        {
+            let message = format!(
+                "it stores files in a service: add one with the plugin {}",
+                service::FILESYSTEM
+            );
+            faults.push(linker.place, &path.key("startup"), message);
+        }
+        if let Some(runtime) = instance.get("runtime") {
+            note_ended(runtime, &path.key("runtime"), faults);
+            check_runs_one(runtime, &path.key("runtime"), faults);
+        }
+        if is_standalone(instance) {
+            check_standalone(instance, &path, faults);
+        }
+    }
+    for (index, service) in services.iter().enumerate() {
+        let path = Path::root().key("services").index(index).key("name");
+        service_names.claim(service.get("name"), &path, str::to_owned, faults);
+        check_directory(service, &path, faults);
+        check_postgres_keys(service, index, faults);
+    }
+}
+
+/// Kept paths must be below the application's directory.
+fn check_keep(application: &Node, faults: &mut Faults) {
+    let home = application.get("home").and_then(Node::text).unwrap_or(HOME);
+    let paths = application.get("keep").map(Node::items).unwrap_or_default();
+    for (index, node) in paths.iter().enumerate() {
+        if let Some(text) = node.text()
+            && let Err(error) = KeptPath::parse(text, home)
+        {
+            let path = Path::root().key("application").key("keep").index(index);
+            faults.push(
+                node.place,
+                &path,
+                format!("found {}: {error}", excerpt(text)),
+            );
+        }
+    }
+}
+
+/// Code for an old version may need changes, and the notice tells the user why.
+fn note_ended(runtime: &Node, path: &Path, faults: &mut Faults) {
+    let text = |key| runtime.get(key).and_then(Node::text);
+    if let (Some(plugin), Some(version)) = (text("plugin"), text("version"))
+        && runtime::is_ended(plugin, version)
+    {
+        let message = format!(
+            "version {version} is no longer maintained; the newest version on the node is used instead"
+        );
+        let place = runtime
+            .entry("version")
+            .map_or(runtime.place, |entry| entry.place);
+        faults.notice(place, &path.key("version"), message);
+    }
+}
+
+/// An instance type either serves files or runs a command.
+fn check_runs_one(runtime: &Node, path: &Path, faults: &mut Faults) {
+    let Some(parameters) = runtime.get("parameters") else {
+        return;
+    };
+    if let (Some(root), Some(_)) = (
+        parameters.entry(DOCUMENT_ROOT),
+        parameters.get(LAUNCH_COMMAND),
+    ) && let Some(plugin) = runtime.get("plugin").and_then(Node::text)
+        && runtime::takes(plugin, DOCUMENT_ROOT)
+        && runtime::takes(plugin, LAUNCH_COMMAND)
+    {
+        let message = "an instance type either serves the files of a `document_root` or runs a `launch_command`: make two instance types";
+        faults.push(
+            root.place,
+            &path.key("parameters").key(DOCUMENT_ROOT),
+            message,
+        );
+    }
+}
+
+/// The script that needs a directory service.
+fn linker(scripts: &Node) -> Option<&Node> {
+    let name =
+        |script: &Node| script.get("plugin").and_then(Node::text) == Some(LASTING_DIRECTORIES);
+    let mut scripts = scripts.items().iter().map(|script| &**script);
+    scripts.find(|script| name(script))
+}
+
+fn is_directory(service: &Node) -> bool {
+    service.get("plugin").and_then(Node::text) == Some(service::FILESYSTEM)
+}
+
+/// Directory services need a name that is valid for a directory.
+fn check_directory(node: &Node, path: &Path, faults: &mut Faults) {
+    if let Some(name) = node.get("name").filter(|_| is_directory(node))
+        && let Some("." | "..") = name.text()
+    {
+        let message = "it becomes the name of a directory, so it cannot be `.` or `..`";
+        faults.push(name.place, path, message);
+    }
+}
+
+/// Only PostgreSQL has extensions and a standby. What the name of an offer stands for is not known here.
+fn check_postgres_keys(node: &Node, index: usize, faults: &mut Faults) {
+    let plugin = node.get("plugin").and_then(Node::text);
+    let is_other = plugin.is_some_and(|plugin| {
+        service::names().any(|name| name == plugin)
+            && service::server(plugin).is_none_or(|server| server.shared != service::POSTGRES)
+    });
+    for (key, what) in [("extensions", "extensions"), ("standby", "a standby")] {
+        if let Some(entry) = node.entry(key).filter(|_| is_other) {
+            let path = Path::root().key("services").index(index).key(key);
+            faults.push(
+                entry.place,
+                &path,
+                format!("only a PostgreSQL database has {what}"),
+            );
+        }
+    }
+}
+
+/// Names that must be unique.
+struct Names {
+    kind: &'static str,
+    given: BTreeMap<String, (Position, String)>,
+}
+
+impl Names {
+    fn new(kind: &'static str) -> Self {
+        Self {
+            kind,
+            given: BTreeMap::new(),
+        }
+    }
+
+    fn claim(
+        &mut self,
+        node: Option<&Node>,
+        path: &Path,
+        normal: impl Fn(&str) -> String,
+        faults: &mut Faults,
+    ) {
+        let Some(node) = node else {
+            return;
+        };
+        let Some(text) = node.text() else {
+            return;
+        };
+        match self.given.entry(normal(text)) {
+            Slot::Vacant(slot) => {
+                slot.insert((node.place, path.to_string()));
+            }
+            Slot::Occupied(first) => {
+                let (place, first_path) = first.get();
+                let message = format!(
+                    "the {} {} appears twice, first in {first_path} on line {}; each must be unique",
+                    self.kind,
+                    excerpt(text),
+                    place.line
+                );
+                faults.push(node.place, path, message);
+            }
+        }
+    }
+}
+
+/// A hostname belongs to one instance type. Repeating it within a type is harmless.
+fn claim_hostnames(instance: &Node, path: &Path, hostnames: &mut Names, faults: &mut Faults) {
+    let mut own = BTreeMap::new();
+    for (index, hostname) in instance
+        .get("hostnames")
+        .map(Node::items)
+        .unwrap_or_default()
+        .iter()
+        .enumerate()
+    {
+        let Some(text) = hostname.text() else {
+            continue;
+        };
+        if own.insert(routed_hostname(text), ()).is_none() {
+            let path = path.key("hostnames").index(index);
+            hostnames.claim(Some(hostname), &path, routed_hostname, faults);
+        }
+    }
+}
+
+/// Chosen names must differ. Names that default to the uri may repeat, as in 2013.
+fn check_crons(instance: &Node, path: &Path, faults: &mut Faults) {
+    let mut names = Names::new("cron");
+    for (index, cron) in instance
+        .get("crons")
+        .map(Node::items)
+        .unwrap_or_default()
+        .iter()
+        .enumerate()
+    {
+        let path = path.key("crons").index(index);
+        names.claim(cron.get("name"), &path.key("name"), str::to_owned, faults);
+        if let Some(command) = cron.get("command") {
+            note_shell_words(command, &path.key("command"), false, faults);
+            check_has_no_request(cron, &path, faults);
+        }
+    }
+}
+
+/// Reports the keys of a request in a cron that runs a command.
+fn check_has_no_request(cron: &Node, path: &Path, faults: &mut Faults) {
+    if let Some(uri) = cron.entry("uri") {
+        let message = "a cron either requests a `uri` or runs a `command`: make two crons";
+        faults.push(uri.place, &path.key("uri"), message);
+    }
+    for key in ["method", "username", "password"] {
+        if let Some(entry) = cron.entry(key).filter(|entry| !entry.value.is_null()) {
+            let message =
+                format!("the {key} has no effect: this cron runs a command and sends no request");
+            faults.notice(entry.place, &path.key(key), message);
+        }
+    }
+}
+
+/// Commands with shell syntax are executed without a shell, and do something else than intended.
+fn check_shell_words(instance: &Node, path: &Path, faults: &mut Faults) {
+    let runtime = instance.get("runtime").filter(|runtime| {
+        let plugin = runtime.get("plugin").and_then(Node::text);
+        plugin.is_some_and(|plugin| runtime::takes(plugin, LAUNCH_COMMAND))
+    });
+    let command = runtime
+        .and_then(|runtime| runtime.get("parameters"))
+        .and_then(|parameters| parameters.get(LAUNCH_COMMAND));
+    if let Some(command) = command {
+        let path = path.key("runtime").key("parameters").key(LAUNCH_COMMAND);
+        note_shell_words(command, &path, !is_standalone(instance), faults);
+    }
+}
+
+fn note_shell_words(command: &Node, path: &Path, has_port: bool, faults: &mut Faults) {
+    for found in command.text().map(meant_for_a_shell).unwrap_or_default() {
+        let message = shell_words_in_words(&found, has_port);
+        faults.notice(command.place, path, message);
+    }
+}
+
+fn is_standalone(instance: &Node) -> bool {
+    let standalone = instance.get("standalone").and_then(Node::scalar);
+    standalone.and_then(Scalar::boolean) == Some(true)
+}
+
+/// What happens to a word with shell syntax, and what to write instead.
+pub(super) fn shell_words_in_words(found: &ForShell, has_port: bool) -> String {
+    const NO_SHELL: &str = "this command runs without a shell, so";
+    let word = excerpt(&found.found);
+    match found.effect {
+        Effect::Port if !has_port => {
+            format!("{NO_SHELL} {word} is passed on unchanged; there is no port here")
+        }
+        Effect::Port => format!(
+            "{NO_SHELL} {word} is passed on unchanged; write `%(port)d` for the port, or let the program read `PORT` from its environment"
+        ),
+        Effect::Variable => format!(
+            "{NO_SHELL} {word} is passed on unchanged; let the program read the variable from its environment, or wrap the command in `sh -c 'exec …'`"
+        ),
+        Effect::Output => format!(
+            "{NO_SHELL} {word} is passed on unchanged; to use it, wrap the command in `sh -c 'exec …'`"
+        ),
+        Effect::Assignment => {
+            format!("{NO_SHELL} {word} is taken as the program's name; set variables under `env`")
+        }
+        Effect::Obedience => {
+            format!(
+                "{NO_SHELL} {word} has no special meaning; to use it, wrap the command in `sh -c '…'`"
+            )
+        }
+        Effect::Replacement => {
+            format!("{NO_SHELL} {word} is taken as the program's name; remove it")
+        }
+        Effect::Home => format!(
+            "{NO_SHELL} {word} refers to a directory named `~`; write a path relative to the application's directory, or an absolute one"
+        ),
+        Effect::Files => format!(
+            "{NO_SHELL} {word} is taken as the name of one file; write its full name, or wrap the command in `sh -c 'exec …'`"
+        ),
+        Effect::CurlyQuote => format!(
+            "{word} has a curly quotation mark, which does not quote anything; use a straight one (\" or ')"
+        ),
+        Effect::NoBreakSpace => format!(
+            "{word} has a no-break space (U+00A0), which does not separate words; use an ordinary space"
+        ),
+        Effect::Dash => format!("{word} begins with a typographic dash; use one or two hyphens"),
+    }
+}
+
+/// A standalone type has no port, so nothing can reach it.
+fn check_standalone(instance: &Node, path: &Path, faults: &mut Faults) {
+    if let Some(health) = instance.entry("health") {
+        faults.push(
+            health.place,
+            &path.key("health"),
+            "a standalone type has no port for health probes",
+        );
+    }
+    if let Some(hostnames) = instance.entry("hostnames")
+        && !hostnames.value.items().is_empty()
+    {
+        let message = "a standalone type receives no requests, so its hostnames have no effect";
+        faults.notice(hostnames.place, &path.key("hostnames"), message);
+    }
+    if let Some(crons) = instance.entry("crons")
+        && crons
+            .value
+            .items()
+            .iter()
+            .any(|cron| cron.get("uri").is_some())
+    {
+        let message = "a standalone type receives no requests, so crons with a `uri` have no effect; use a `command`";
+        faults.notice(crons.place, &path.key("crons"), message);
+    }
+    if let Some(timeouts) = instance.entry("timeouts") {
+        let message = "a standalone type receives no requests, so its timeouts have no effect";
+        faults.notice(timeouts.place, &path.key("timeouts"), message);
+    }
+    if let Some(https) = instance.entry("https") {
+        let message = "a standalone type receives no requests, so `https` has no effect";
+        faults.notice(https.place, &path.key("https"), message);
+    }
+    let Some(runtime) = instance.get("runtime") else {
+        return;
+    };
+    let path = path.key("runtime");
+    let plugin = runtime.get("plugin");
+    match plugin.and_then(Node::text) {
+        Some(name) if runtime::takes(name, DOCUMENT_ROOT) && !has_command(runtime) => {
+            let place = plugin.map_or(runtime.place, |plugin| plugin.place);
+            faults.push(
+                place,
+                &path.key("plugin"),
+                "a standalone type has no port to serve files on",
+            );
+        }
+        Some(name) if runtime::takes(name, LAUNCH_COMMAND) => {
+            check_has_no_port(runtime, &path, faults);
+        }
+        Some(_) | None => {}
+    }
+}
+
+fn has_command(runtime: &Node) -> bool {
+    let parameters = runtime.get("parameters");
+    parameters.is_some_and(|parameters| parameters.get(LAUNCH_COMMAND).is_some())
+}
+
+fn check_has_no_port(runtime: &Node, path: &Path, faults: &mut Faults) {
+    let command = runtime
+        .get("parameters")
+        .and_then(|parameters| parameters.get(LAUNCH_COMMAND));
+    let Some(command) = command else {
+        return;
+    };
+    // Other faults of the command were reported when it was checked by itself.
+    if let Some(text) = command.text()
+        && launch::arguments(text, None) == Err(LaunchError::NoPort)
+    {
+        faults.push(
+            command.place,
+            &path.key("parameters").key(LAUNCH_COMMAND),
+            format!("found {}: {}", excerpt(text), LaunchError::NoPort),
+        );
+    }
+}

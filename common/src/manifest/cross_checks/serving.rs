@@ -1,0 +1,142 @@
+//! Checks `scale`, `sleep`, `static` and `directory` against the other keys of their instance type.
+
+use std::rc::Rc;
+
+use super::super::check::whole_number;
+use super::super::fault::Faults;
+use super::super::path::Path;
+use super::super::rule::DOCUMENT_ROOT;
+use super::super::tree::Node;
+use super::containers::{is_image, is_private};
+use super::is_standalone;
+use crate::manifest::service::DIRECTORIES;
+
+/// The most directories under `static`. Routers compare each with the path of every request.
+const STATIC_MAX: usize = 16;
+
+/// Checks the whole document.
+pub(super) fn check(root: &Node, faults: &mut Faults) {
+    let instances = root.get("instances").map(Node::items).unwrap_or_default();
+    for (index, instance) in instances.iter().enumerate() {
+        let path = Path::root().key("instances").index(index);
+        for (key, is_broken, message) in scale_rules(instance, instances)
+            .into_iter()
+            .chain(other_rules(instance, instances))
+        {
+            if let Some(entry) = instance.entry(key).filter(|_| is_broken) {
+                faults.push(entry.place, &path.key(key), message);
+            }
+        }
+        if let Some(files) = instance.get("static") {
+            check_files(files, &path.key("static"), faults);
+        }
+    }
+}
+
+/// A key, true if the key is wrong where it exists, and the message.
+type KeyRule = (&'static str, bool, &'static str);
+
+fn is_hidden(instance: &Node) -> bool {
+    is_standalone(instance) || is_private(instance)
+}
+
+fn scale_rules(instance: &Node, all: &[Rc<Node>]) -> [KeyRule; 5] {
+    let value = |key| instance.get("scale").and_then(|scale| scale.get(key));
+    let has = |key| value(key).is_some();
+    let number = |key| value(key).and_then(Node::text).and_then(whole_number);
+    let is_worker = is_hidden(instance);
+    [
+        (
+            number("max").is_some_and(|max| number("min") > Some(max)),
+            "`min` is greater than `max`",
+        ),
+        (
+            number("min") == Some(0) && !(is_worker && has("url")),
+            "only a worker with a `url` can have `min: 0`: use `sleep` for a type with requests",
+        ),
+        (
+            is_worker && (has("requests") || has("latency")),
+            "routers send no requests to this type: scale it by `cpu` or `url`",
+        ),
+        (
+            has("url") && all.iter().all(|one| is_hidden(one)),
+            "no type of this application takes requests, so none can answer the `url`",
+        ),
+        (
+            has("backlog") && !has("url"),
+            "`backlog` needs a `url` that returns the number of waiting tasks",
+        ),
+    ]
+    .map(|(is_broken, message)| ("scale", is_broken, message))
+}
+
+fn other_rules(instance: &Node, all: &[Rc<Node>]) -> [KeyRule; 5] {
+    let name_of = |one: &Node| {
+        one.get("name")
+            .and_then(Node::text)
+            .unwrap_or_default()
+            .to_ascii_lowercase()
+    };
+    let file_server = format!("{}-static", name_of(instance));
+    [
+        (
+            "sleep",
+            is_hidden(instance),
+            "routers send no requests to this type, so nothing would wake it",
+        ),
+        (
+            "static",
+            is_hidden(instance),
+            "routers send no requests to this type",
+        ),
+        (
+            "static",
+            is_image(instance),
+            "the node cannot serve the files of an image",
+        ),
+        (
+            "static",
+            all.iter().any(|one| name_of(one) == file_server),
+            "another type has this type's name with `-static`, which the server of these files needs",
+        ),
+        (
+            "directory",
+            is_image(instance),
+            "for an image, this is a parameter of the runtime",
+        ),
+    ]
+}
+
+fn check_files(files: &Node, path: &Path, faults: &mut Faults) {
+    if !(1..=STATIC_MAX).contains(&files.entries().len()) {
+        let message =
+            format!("expected 1 to {STATIC_MAX} directories, such as {{/static: public/assets}}");
+        return faults.push(files.place, path, message);
+    }
+    let is_name = |name: &str| {
+        !name.is_empty()
+            && !name.starts_with('.')
+            && name
+                .chars()
+                .all(|one| one.is_ascii_alphanumeric() || "-._~".contains(one))
+    };
+    for entry in files.entries() {
+        let prefix = entry.key.trim_end_matches('/').strip_prefix('/');
+        if !prefix.is_some_and(|prefix| prefix.split('/').all(is_name)) {
+            faults.push(
+                entry.place,
+                path,
+                "expected the beginning of a URL's path, such as /static",
+            );
+        }
+        let directory = entry.value.text().unwrap_or_default();
+        let inside = directory
+            .strip_prefix(DIRECTORIES)
+            .and_then(|rest| rest.strip_prefix('/'))
+            .unwrap_or(directory);
+        if (DOCUMENT_ROOT.check)(inside).is_err() || inside.trim_matches(['.', '/']).is_empty() {
+            let message = "expected a directory below the package's top, such as public/assets, or of a service, such as /data/uploads";
+            faults.push(entry.value.place, path, message);
+        }
+    }
+}

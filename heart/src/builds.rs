@@ -1,0 +1,5 @@
+//! Builds, with their queue and their cache.
+
+pub(crate) mod build;
+pub(crate) mod cache;
+pub(crate) mod queue;

@@ -1,0 +1,512 @@
+//! Builds: the `prepare` commands turn a source into a package.
+//!
+//! ```text
+//! fetch ─► copy ─► apt ─► commands ─► images ─► pack ─► upload ─► Succeeded
+//!                            └─ output ─► job log
+//! ```
+//! A build has its own directory, which is removed when it ends. Repeating a build is harmless, so a heart that
+//! restarts starts its builds over. A build reports its state with [`Event::BuildChanged`], and never touches an
+//! instance.
+
+mod apt;
+mod diagnosis;
+mod images;
+mod output;
+mod release;
+mod virtual_environments;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use common::application::{Limits, Program, RuntimeSpec, ShellScript};
+use common::assignment::{AssignedBuild, BuildState, PackageReference};
+use common::fetched_language::FETCH_COMMAND;
+use common::id::{ApplicationId, InstanceId, JobId};
+use common::instance::{Failure, FailureCode};
+use common::job::waiting_for_builds;
+use host::remove_if_present;
+use package::{Contents, LeftOut, PackError, Packed};
+use tokio_util::sync::CancellationToken;
+
+use super::cache::Cache;
+use crate::failure::{failure, failure_of};
+use crate::instances::execute::container::ContainedProcess;
+use crate::instances::execute::kept_paths::Keeping;
+use crate::instances::execute::{Executor, Shared};
+use crate::instances::local::Event;
+use crate::instances::sandbox_planner::SandboxInputs;
+use crate::instances::shared_directories;
+use crate::machine::directories::WorkDirectory;
+use crate::machine::removal::discard;
+use crate::process::environment::{self, ProcessPaths};
+use crate::process::script::{EXECUTE, Scripts};
+use crate::process::shim::{LogLimits, Secrets};
+use crate::runtimes::{self, NodeRuntime};
+use crate::sandbox::{DataDirectories, KeptMounts, Priority};
+use output::Forwarder;
+
+/// The instance ID of runs without an instance; real IDs start at 1.
+pub(crate) const NO_INSTANCE: InstanceId = InstanceId(0);
+
+/// How much output may wait on disk for a slow pacemaker. Older output is dropped, and a line says so.
+const LOG_LIMITS: LogLimits = LogLimits {
+    segment_bytes: 8 << 20,
+    segments: 4,
+};
+
+/// True if the build has ended.
+pub(crate) const fn is_final(state: &BuildState) -> bool {
+    match state {
+        BuildState::Running => false,
+        BuildState::Succeeded { .. } | BuildState::Failed { .. } => true,
+    }
+}
+
+impl Executor {
+    /// Runs a build until it ends or is `cancelled`.
+    pub(crate) fn build(&self, assigned: AssignedBuild, cancelled: CancellationToken) {
+        let executor = self.clone();
+        self.spawn(async move {
+            let job = assigned.job;
+            tracing::info!(%job, "build started");
+            let state = match executor.carry_out(&assigned, &cancelled).await {
+                Ok(package) => BuildState::Succeeded { package },
+                Err(failure) => {
+                    tracing::info!(%job, reason = %failure.message, "build failed");
+                    BuildState::Failed { failure }
+                }
+            };
+            executor.tell(Event::BuildChanged { job, state }).await;
+        });
+    }
+}
+
+impl Shared {
+    async fn carry_out(
+        &self,
+        assigned: &AssignedBuild,
+        cancelled: &CancellationToken,
+    ) -> Result<PackageReference, Failure> {
+        match &assigned.run {
+            Some(run) if run.command.is_none() => {
+                let followed = self.attended.follow(assigned.job, cancelled).await;
+                return followed.map(|()| assigned.source.clone());
+            }
+            // One-off and release commands need no permit, because they are not compilers.
+            Some(_) => return self.release(assigned, cancelled).await,
+            None if assigned.is_release => return self.release(assigned, cancelled).await,
+            None => {}
+        }
+        let job = assigned.job;
+        let on_wait =
+            |others: Vec<JobId>| self.tell_in_log(job, 0, waiting_for_builds("its node", &others));
+        let _turn = tokio::select! {
+            turn = self.builds.enter(job, on_wait) => turn,
+            () = cancelled.cancelled() => return Err(given_up()),
+        };
+        let directory = self.directories.build(assigned.job);
+        let outcome = self.work(assigned, &directory, cancelled).await;
+        let root = directory.root().to_owned();
+        remove(assigned.job, root).await;
+        outcome
+    }
+
+    async fn work(
+        &self,
+        assigned: &AssignedBuild,
+        directory: &WorkDirectory,
+        cancelled: &CancellationToken,
+    ) -> Result<PackageReference, Failure> {
+        self.copy_source(assigned, directory, cancelled).await?;
+        if assigned.is_clean {
+            let cache = self.cache(assigned.subject.application_id, None)?;
+            blocking(move || cache.clear()).await?;
+        }
+        self.install_packages(assigned, directory, cancelled)
+            .await?;
+        let mut logged = self
+            .run_commands(assigned, directory, cancelled)
+            .await
+            .map_err(|mut failure| {
+                if let Some(reason) = diagnosis::reason(&failure.output_tail) {
+                    failure.message = format!("{}: {reason}", failure.message);
+                }
+                failure
+            })?;
+        if !assigned.images.is_empty() {
+            logged = Box::pin(self.add_images(assigned, directory, cancelled)).await?;
+        }
+        if self.planner.home(assigned.home.as_deref()).is_none() {
+            let code = directory.code();
+            blocking(move || virtual_environments::make_movable(&code)).await?;
+        }
+        let file = directory.root().join("package");
+        let packed = pack(directory.code(), file.clone()).await?;
+        if let Some(notice) = LeftOut::notice(&packed.left_out) {
+            self.tell_in_log(assigned.job, logged, notice).await;
+        }
+        tokio::select! {
+            uploaded = self.upload(&packed.reference, file) => uploaded?,
+            () = cancelled.cancelled() => return Err(given_up()),
+        }
+        Ok(packed.reference)
+    }
+
+    /// Adds a line to a job's log, which has `length` bytes. Not retried, because the line is not important enough.
+    async fn tell_in_log(&self, job: JobId, length: u64, line: String) {
+        let line = bytes::Bytes::from(format!("{line}\n"));
+        if let Err(error) = self.client.append_job_log(job, length, line).await {
+            let error = host::error_chain(&error);
+            tracing::debug!(%job, error, "could not add a notice to the log of a build");
+        }
+    }
+
+    async fn copy_source(
+        &self,
+        assigned: &AssignedBuild,
+        directory: &WorkDirectory,
+        cancelled: &CancellationToken,
+    ) -> Result<(), Failure> {
+        let lease = self.packages.ensure(&assigned.source, cancelled).await?;
+        let target = directory.code();
+        let directory = directory.clone();
+        let owner = self.owner(assigned.home.as_deref(), &assigned.subject)?;
+        let (planner, subject) = (Arc::clone(&self.planner), assigned.subject.clone());
+        let image = assigned
+            .runtime
+            .as_ref()
+            .and_then(RuntimeSpec::image)
+            .cloned();
+        let own = directory.clone();
+        blocking(move || {
+            remove_if_present(own.root())?;
+            planner.make_writable(&own, owner)
+        })
+        .await?;
+        tokio::task::spawn_blocking(move || {
+            lease.save_config(image.as_ref(), &directory)?;
+            lease.lay_out(image.as_ref(), &target, &subject, owner)
+        })
+        .await
+        .map_err(|error| failure_of(FailureCode::Disk, &error))?
+    }
+
+    /// The cache for a build; none for commands that make no package.
+    fn cache_of(
+        &self,
+        assigned: &AssignedBuild,
+        user: Option<u32>,
+    ) -> Result<Option<Cache>, Failure> {
+        if assigned.is_release || assigned.run.is_some() {
+            return Ok(None);
+        }
+        self.cache(assigned.subject.application_id, user).map(Some)
+    }
+
+    /// The application's cache on this node, which can be deleted at any time.
+    pub(crate) fn cache(
+        &self,
+        application: ApplicationId,
+        user: Option<u32>,
+    ) -> Result<Cache, Failure> {
+        let cache = Cache(self.directories.cache(application));
+        cache.make(user).map_err(|error| {
+            let text = format!("could not create the build cache: {error}");
+            failure(FailureCode::Disk, text)
+        })?;
+        Ok(cache)
+    }
+
+    fn limits_of(&self, assigned: &AssignedBuild) -> Limits {
+        match &assigned.run {
+            Some(run) => self.planner.limits(run.limits),
+            None => Limits {
+                pids: self.planner.limits(Limits::default()).pids,
+                // A compiler needs more memory than the program that it compiles.
+                ..Limits::default()
+            },
+        }
+    }
+
+    /// Prepares the kept paths of release commands or a one-off command, if there are any.
+    async fn kept_mounts(
+        &self,
+        assigned: &AssignedBuild,
+        directory: &WorkDirectory,
+        cancelled: &CancellationToken,
+    ) -> Result<Option<KeptMounts>, Failure> {
+        let image = assigned.runtime.as_ref().and_then(RuntimeSpec::image);
+        let Some(keep) = assigned.keep.as_ref().filter(|_| image.is_none()) else {
+            return Ok(None);
+        };
+        let keeping = Keeping {
+            heart: self,
+            keep,
+            subject: &assigned.subject,
+            home: self.planner.home(assigned.home.as_deref()),
+            directory,
+            instance: NO_INSTANCE,
+            log_limits: LOG_LIMITS,
+            run: format!("build.{}", assigned.job),
+            cancelled,
+        };
+        keeping.prepare().await.map(Some)
+    }
+
+    /// Returns the length of the job's log.
+    async fn run_commands(
+        &self,
+        assigned: &AssignedBuild,
+        directory: &WorkDirectory,
+        cancelled: &CancellationToken,
+    ) -> Result<u64, Failure> {
+        shared_directories::check(
+            &assigned.shared_directories,
+            self.owner(assigned.home.as_deref(), &assigned.subject)?,
+        )
+        .await?;
+        let (mut scripts, cache) = self.scripts_of(assigned, directory)?;
+        let kept = self.kept_mounts(assigned, directory, cancelled).await?;
+        if let Some(sandbox) = &mut scripts.sandbox {
+            sandbox.kept = kept;
+        }
+        let process = ContainedProcess {
+            runtime: assigned.runtime.as_ref(),
+            network: assigned.network.as_ref(),
+            subject: &assigned.subject,
+            env: &assigned.env,
+            directories: &assigned.directories,
+            instance: NO_INSTANCE,
+            directory,
+            port: None,
+        };
+        let image = self
+            .contain(&process, scripts.sandbox.as_mut(), &mut scripts.environment)
+            .await?;
+        scripts
+            .environment
+            .retain(|name, _| name == "PATH" || !assigned.secrets.contains(name));
+        let program = image.map(|image| {
+            scripts.directory = image.directory;
+            image.arguments
+        });
+        let (commands, arguments) = with_run(assigned, program)?;
+        let scripts = Scripts {
+            scripts: &commands,
+            arguments,
+            ..scripts
+        };
+        let outcome = self.show(assigned, directory, &scripts, cancelled).await;
+        if let Some(cache) = cache
+            && let Err(failure) = blocking(move || cache.tidy()).await
+        {
+            tracing::warn!(job = %assigned.job, reason = %failure.message, "could not check or clear the build cache: it may be too large");
+        }
+        outcome
+    }
+
+    /// The environment and the sandbox of a build's commands, still without any, and its cache.
+    fn scripts_of(
+        &self,
+        assigned: &AssignedBuild,
+        directory: &WorkDirectory,
+    ) -> Result<(Scripts<'static>, Option<Cache>), Failure> {
+        let home = self.planner.home(assigned.home.as_deref());
+        let places = ProcessPaths::of(home, directory);
+        let mut environment = environment::of_build(assigned, &self.node_tags, &places);
+        environment
+            .retain(|name, _| !name.starts_with(common::application::image::REGISTRY_PREFIX));
+        if let Some(runtime) = &assigned.runtime {
+            NodeRuntime::of(runtime)?.add_to(&mut environment, directory, home.is_some())?;
+        } else {
+            runtimes::add_usual_names(&mut environment, directory, home.is_some())?;
+        }
+        let user = self.owner(home, &assigned.subject)?;
+        let shared = &assigned.shared_directories;
+        let data = DataDirectories {
+            directory: self.directories.data(assigned.subject.application_id),
+            names: &assigned.directories,
+        };
+        data.make(user).map_err(|error| {
+            let text = format!("could not create the application's directories: {error}");
+            failure(FailureCode::Disk, text)
+        })?;
+        if home.is_none() {
+            data.show_as_it_is(&mut environment);
+            shared_directories::show_as_they_are(shared, &mut environment);
+        }
+        let cache = self.cache_of(assigned, user)?;
+        if let Some(cache) = &cache {
+            cache.show(&mut environment, home.is_some());
+        }
+        let others = shared_directories::mounts(shared).chain(cache.iter().map(Cache::mounts));
+        let sandbox = home.map(|home| {
+            self.planner.plan(SandboxInputs {
+                application: assigned.subject.application_id,
+                home,
+                directory,
+                run: format!("build.{}", assigned.job),
+                limits: self.limits_of(assigned),
+                priority: Priority::Background,
+                mounts: data.mounts().chain(others).collect(),
+            })
+        });
+        let secrets = Secrets::part(&mut environment, &assigned.secrets);
+        let scripts = Scripts {
+            scripts: &[],
+            arguments: Vec::new(),
+            instance: NO_INSTANCE,
+            run_directory: directory.run(),
+            directory: assigned
+                .run
+                .iter()
+                .flat_map(|run| &run.directory)
+                .fold(places.home, |home, below| home.join(below)),
+            environment,
+            secrets,
+            log_directory: directory.log(),
+            log_limits: LOG_LIMITS,
+            limit: assigned.timeout,
+            code: match (&assigned.run, assigned.is_release) {
+                (Some(_), _) => FailureCode::Exited,
+                (None, true) => FailureCode::ReleaseFailed,
+                (None, false) => FailureCode::PrepareFailed,
+            },
+            lease: None,
+            sandbox: sandbox.transpose()?,
+        };
+        Ok((scripts, cache))
+    }
+
+    /// Runs scripts while forwarding their output to the job's log. Returns the length of the log.
+    async fn show(
+        &self,
+        assigned: &AssignedBuild,
+        directory: &WorkDirectory,
+        scripts: &Scripts<'_>,
+        cancelled: &CancellationToken,
+    ) -> Result<u64, Failure> {
+        let over = CancellationToken::new();
+        let forwarder =
+            Forwarder::new(self.client.clone(), assigned.job, directory.log()).skipping_earlier();
+        // The log may have the output of the build, or say that it waited.
+        let forwarding = async { forwarder.behind_the_rest().await.run(over.clone()).await };
+        let running = async {
+            let outcome = scripts.run(&self.runs, cancelled).await;
+            over.cancel();
+            outcome
+        };
+        let (logged, outcome) = tokio::join!(forwarding, running);
+        outcome.map(|()| logged)
+    }
+
+    /// Retries until the upload succeeds or is refused, because an unreachable pacemaker comes back.
+    async fn upload(&self, package: &PackageReference, file: PathBuf) -> Result<(), Failure> {
+        /// The pause between two attempts, in addition to the client's own retries.
+        const PAUSE: std::time::Duration = std::time::Duration::from_secs(1);
+        let mut pauses = tokio::time::interval(PAUSE);
+        loop {
+            pauses.tick().await;
+            match self.client.upload_package(package, &file, &|_| {}).await {
+                Ok(()) => return Ok(()),
+                Err(error) if error.is_unreachable() => {}
+                Err(error) => {
+                    let reason = host::error_chain(&error);
+                    let text = format!("could not upload the package: {reason}");
+                    return Err(failure(FailureCode::FetchFailed, text));
+                }
+            }
+        }
+    }
+}
+
+/// The scripts of a build, then a user's one-off command. Its arguments are passed to the last script unchanged, so
+/// that no shell interprets them. Release commands without a line run the program of their type, or `of_image`.
+fn with_run(
+    assigned: &AssignedBuild,
+    of_image: Option<Vec<String>>,
+) -> Result<(Vec<ShellScript>, Vec<String>), Failure> {
+    let mut scripts = assigned.scripts.clone();
+    if !assigned.is_release && assigned.run.is_none() {
+        for script in &mut scripts {
+            if script
+                .commands
+                .first()
+                .is_some_and(|command| command.starts_with(FETCH_COMMAND))
+            {
+                script.commands.insert(0, runtimes::fetch_command());
+            }
+            script.commands.insert(0, super::cache::COMMAND.to_owned());
+        }
+    }
+    let command = assigned.run.as_ref().and_then(|run| run.command.as_ref());
+    let words = match (
+        command,
+        assigned.runtime.as_ref().map(|runtime| &runtime.program),
+    ) {
+        (Some(command), _) => serde_json::from_str(command.reveal())
+            .map_err(|error| failure_of(FailureCode::LaunchFailed, &error))?,
+        _ if !assigned.is_release
+            || scripts
+                .pop_if(|script| script.commands.is_empty())
+                .is_none() =>
+        {
+            return Ok((scripts, Vec::new()));
+        }
+        (None, Some(Program::Command { launch_command })) => {
+            common::launch::arguments(launch_command, None)
+                .map_err(|error| failure_of(FailureCode::LaunchFailed, &error))?
+        }
+        (None, _) => of_image.ok_or_else(|| {
+            failure(
+                FailureCode::LaunchFailed,
+                "the type under `release` has no program",
+            )
+        })?,
+    };
+    scripts.push(ShellScript {
+        commands: vec![EXECUTE.to_owned()],
+    });
+    Ok((scripts, words))
+}
+
+/// Packs the result of the commands, with modes and times, because compiled files contain the times of their sources.
+async fn pack(code: PathBuf, file: PathBuf) -> Result<Packed, Failure> {
+    let packed = tokio::task::spawn_blocking(move || {
+        Contents::of_build(&code).and_then(|contents| contents.pack(&file, &|_| {}))
+    });
+    let packed = packed
+        .await
+        .map_err(|error| failure_of(FailureCode::Disk, &error))?;
+    packed.map_err(|error| {
+        let code = match PackError::is_too_much(&error) {
+            true => FailureCode::PackageRefused,
+            false => FailureCode::Disk,
+        };
+        failure_of(code, &error)
+    })
+}
+
+/// Removes a build's directory in the background, because it may have thousands of files. If this fails, the next
+/// heart removes it. The build is still successful: its package may already be stored.
+async fn remove(job: JobId, root: PathBuf) {
+    if let Err(failure) = blocking(move || discard(&root)).await {
+        tracing::error!(%job, reason = %failure.message, "could not remove a build's directory");
+    }
+}
+
+fn given_up() -> Failure {
+    failure(FailureCode::Aborted, "the build was canceled")
+}
+
+async fn blocking(
+    work: impl FnOnce() -> std::io::Result<()> + Send + 'static,
+) -> Result<(), Failure> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .unwrap_or_else(|error| Err(std::io::Error::other(error)))
+        .map_err(|error| {
+            let text = format!("could not create or remove the build's directory: {error}");
+            failure(FailureCode::Disk, text)
+        })
+}

@@ -1,0 +1,120 @@
+//! Installs an application's Debian packages, and adds the files that this changes to its package.
+//!
+//! `apt-get` runs as root of a user namespace, on a writable view of the node's system. It can read all of the node's
+//! `/etc`, so it gets nothing that the application controls but the names: no variables, no files, no cache.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
+use std::path::Path;
+use std::{fs, io};
+
+use common::application::ShellScript;
+use common::assignment::AssignedBuild;
+use common::instance::Failure;
+use host::{own, remove_if_present};
+use tokio_util::sync::CancellationToken;
+
+use super::{Scripts, Shared, blocking};
+use crate::instances::network::{NAME_SERVERS, mount_text};
+use crate::machine::directories::WorkDirectory;
+use crate::packages::image::needs_sandbox;
+use crate::process::shim::Secrets;
+use crate::sandbox::{APT_LAYER, Files, ImageRoot, UserRange};
+
+/// The changes that stay out of the layer, because they would hide later changes of the node.
+const LEFT_OUT: [&str; 8] = [
+    "etc/passwd",
+    "etc/passwd-",
+    "etc/group",
+    "etc/group-",
+    "etc/resolv.conf",
+    "etc/hosts",
+    "etc/apt",
+    "usr/sbin/policy-rc.d",
+];
+
+impl Shared {
+    /// Installs the packages of a build, if it has any.
+    pub(super) async fn install_packages(
+        &self,
+        assigned: &AssignedBuild,
+        directory: &WorkDirectory,
+        cancelled: &CancellationToken,
+    ) -> Result<(), Failure> {
+        if assigned.apt.is_empty() {
+            return Ok(());
+        }
+        let (mut scripts, _) = self.scripts_of(assigned, directory)?;
+        let sandbox = scripts.sandbox.as_mut().ok_or_else(needs_sandbox)?;
+        let (work, user) = (directory.root().join("apt"), sandbox.user);
+        let relative = work.strip_prefix(&sandbox.heart).unwrap_or(&work);
+        let servers = fs::read_to_string(NAME_SERVERS).unwrap_or_default();
+        let mount = make_root(&work.join("root"), user)
+            .and_then(|()| mount_text(directory, NAME_SERVERS, &servers));
+        sandbox.mounts =
+            vec![mount.map_err(|error| super::failure_of(super::FailureCode::Disk, &error))?];
+        (sandbox.home, sandbox.files) = ("/".into(), Files::Own(relative.join("root")));
+        sandbox.users = Some(UserRange::of(assigned.subject.application_id, user));
+        sandbox.image = Some(ImageRoot {
+            hostname: "localhost".to_owned(),
+            directory: "/".into(),
+            system_changes: Some(relative.to_owned()),
+            ..ImageRoot::default()
+        });
+        let scripts = Scripts {
+            scripts: &[ShellScript {
+                commands: vec![include_str!("apt.sh").to_owned()],
+            }],
+            arguments: assigned.apt.clone(),
+            directory: "/".into(),
+            environment: BTreeMap::from([("PATH".to_owned(), "/usr/sbin:/usr/bin".to_owned())]),
+            secrets: Secrets::default(),
+            ..scripts
+        };
+        self.show(assigned, directory, &scripts, cancelled).await?;
+        let layer = directory.code().join(APT_LAYER);
+        blocking(move || keep_changes(&work.join("upper"), &layer, user)).await
+    }
+}
+
+/// Creates the root directory around the mounts of the system.
+fn make_root(root: &Path, user: Option<u32>) -> io::Result<()> {
+    for name in ["", "var", "var/lib", "var/cache", "run"] {
+        fs::create_dir_all(root.join(name))?;
+        fs::set_permissions(root.join(name), fs::Permissions::from_mode(0o755))?;
+        own(&root.join(name), user)?;
+    }
+    for name in ["bin", "sbin", "lib", "lib64"] {
+        symlink(Path::new("usr").join(name), root.join(name))?;
+    }
+    Ok(())
+}
+
+/// Moves the changes to `/usr` and `/etc` into the package.
+fn keep_changes(changes: &Path, layer: &Path, user: Option<u32>) -> io::Result<()> {
+    remove_if_present(layer)?;
+    remove_if_present(&changes.join("var"))?;
+    prune(changes, Path::new(""), user)?;
+    fs::set_permissions(changes, fs::Permissions::from_mode(0o755))?;
+    own(changes, user)?;
+    fs::rename(changes, layer)
+}
+
+/// Removes what is private, such as a changed `/etc/shadow`, and the marks of deleted files.
+fn prune(root: &Path, inside: &Path, user: Option<u32>) -> io::Result<()> {
+    for entry in fs::read_dir(root.join(inside))?.collect::<io::Result<Vec<_>>>()? {
+        let (path, metadata) = (inside.join(entry.file_name()), entry.metadata()?);
+        let is_public = metadata.is_symlink()
+            || metadata.is_file() && metadata.mode() & 0o004 != 0
+            || metadata.is_dir() && metadata.mode() & 0o005 == 0o005;
+        if !is_public || LEFT_OUT.iter().any(|one| path == Path::new(one)) {
+            remove_if_present(&entry.path())?;
+            continue;
+        }
+        if metadata.is_dir() {
+            prune(root, &path, user)?;
+        }
+        own(&entry.path(), user)?;
+    }
+    Ok(())
+}

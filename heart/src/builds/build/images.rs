@@ -1,0 +1,243 @@
+//! Adds images to a build's package: pulls those of registries, and builds Dockerfiles with `buildah` in the sandbox.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use common::application::ShellScript;
+use common::application::image::{ImageSource, ImageSpec, REGISTRY_PREFIX, RegistryAccess};
+use common::assignment::AssignedBuild;
+use common::instance::{Failure, FailureCode};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use host::remove_if_present;
+use pacemaker_client::registry::{RegistryError, RemoteImage};
+use serde_json::json;
+use tokio_util::sync::CancellationToken;
+
+use super::{Scripts, Shared, blocking, given_up};
+use crate::failure::failure;
+use crate::machine::directories::WorkDirectory;
+use crate::packages::image::{IMAGES, MANIFEST, StoredImage, blob_name, needs_sandbox, unusable};
+use crate::process::shim::Secrets;
+use crate::sandbox::UserRange;
+
+/// The number of layers to download at once.
+const DOWNLOADS_AT_ONCE: usize = 3;
+
+impl Shared {
+    /// Puts all images of a version into its package. Returns the length of the job's log.
+    pub(super) async fn add_images(
+        &self,
+        assigned: &AssignedBuild,
+        directory: &WorkDirectory,
+        cancelled: &CancellationToken,
+    ) -> Result<u64, Failure> {
+        self.planner
+            .home(assigned.home.as_deref())
+            .ok_or_else(needs_sandbox)?;
+        let own = assigned
+            .env
+            .iter()
+            .filter(|(name, _)| name.starts_with(REGISTRY_PREFIX));
+        let registries: Vec<RegistryAccess> = own
+            .filter_map(|(_, text)| serde_json::from_str(text).ok())
+            .collect();
+        // The images are collected where neither the source nor its commands can change them.
+        let collected = directory.root().join("images");
+        let disk = |error: io::Error| {
+            failure(
+                FailureCode::Disk,
+                format!("could not store an image: {error}"),
+            )
+        };
+        fs::create_dir(&collected).map_err(disk)?;
+        let mut logged = 0;
+        for source in assigned
+            .images
+            .iter()
+            .map(|image| &image.source)
+            .collect::<BTreeSet<_>>()
+        {
+            let target = collected.join(source.key());
+            if let ImageSource::Registry { reference, digest } = source {
+                let pulling = pull(reference, digest.as_deref(), &registries, &target);
+                let pulling = tokio::time::timeout(assigned.timeout.duration(), pulling);
+                let why = match cancelled
+                    .run_until_cancelled(pulling)
+                    .await
+                    .ok_or_else(given_up)?
+                {
+                    Ok(Ok(())) => continue,
+                    Ok(Err(error)) => host::error_chain(&error),
+                    Err(_) => format!("it took longer than {}", assigned.timeout),
+                };
+                return Err(failure(
+                    FailureCode::FetchFailed,
+                    format!("could not pull {source}: {why}"),
+                ));
+            }
+            let scripts = self.buildah(assigned, directory, source, &registries)?;
+            let script = [ShellScript {
+                commands: vec![include_str!("buildah.sh").to_owned()],
+            }];
+            logged = self
+                .show(
+                    assigned,
+                    directory,
+                    &Scripts {
+                        scripts: &script,
+                        ..scripts
+                    },
+                    cancelled,
+                )
+                .await?;
+            fs::rename(directory.temporary().join("image"), target).map_err(disk)?;
+        }
+        let (code, place) = (directory.code(), directory.code().join(IMAGES));
+        blocking(move || remove_if_present(&place).and_then(|()| fs::rename(collected, place)))
+            .await?;
+        assigned
+            .images
+            .iter()
+            .try_for_each(|image| check(&code, image).map_err(|error| unusable(image, &error)))?;
+        Ok(logged)
+    }
+
+    /// The run of `buildah.sh` for a Dockerfile.
+    fn buildah(
+        &self,
+        assigned: &AssignedBuild,
+        directory: &WorkDirectory,
+        source: &ImageSource,
+        registries: &[RegistryAccess],
+    ) -> Result<Scripts<'static>, Failure> {
+        let (mut scripts, _) = self.scripts_of(assigned, directory)?;
+        let (
+            ImageSource::Dockerfile {
+                context,
+                file,
+                target,
+                arguments,
+            },
+            Some(sandbox),
+        ) = (source, &mut scripts.sandbox)
+        else {
+            return Err(needs_sandbox());
+        };
+        sandbox.users = Some(UserRange {
+            may_mount: true,
+            ..UserRange::of(assigned.subject.application_id, sandbox.user)
+        });
+        // The application's variables have other names there, so that `PATH` and the like do not concern `buildah`.
+        let own = assigned
+            .env
+            .iter()
+            .filter(|(name, _)| !name.starts_with(REGISTRY_PREFIX));
+        let mut variables = BTreeMap::new();
+        let mut secrets = BTreeSet::from(["PM_LOGINS".to_owned()]);
+        for (name, value) in arguments.iter().chain(own) {
+            let is_secret = assigned.secrets.contains(name);
+            let name = format!(
+                "{}{name}",
+                if is_secret { "PM_SECRET_" } else { "PM_VALUE_" }
+            );
+            secrets.extend(is_secret.then(|| name.clone()));
+            variables.insert(name, value.clone());
+        }
+        variables.extend([
+            (
+                "PATH".to_owned(),
+                "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin".to_owned(),
+            ),
+            ("PM_LOGINS".to_owned(), logins(registries)),
+            ("PM_REGISTRIES".to_owned(), mirrors(registries)),
+        ]);
+        scripts.secrets = Secrets::part(&mut variables, &secrets);
+        scripts.environment = variables;
+        scripts.arguments = vec![
+            context.clone(),
+            file.clone(),
+            target.clone().unwrap_or_default(),
+        ];
+        Ok(scripts)
+    }
+}
+
+/// Downloads an image to a new directory.
+async fn pull(
+    name: &str,
+    digest: Option<&str>,
+    registries: &[RegistryAccess],
+    target: &Path,
+) -> Result<(), RegistryError> {
+    let image = RemoteImage::new(name, registries)?;
+    let manifest = image.manifest(digest.ok_or(RegistryError::Name)?).await?;
+    tokio::fs::create_dir(target)
+        .await
+        .map_err(RegistryError::Write)?;
+    // An image may have the same layer twice.
+    let mut blobs = BTreeMap::<PathBuf, _>::new();
+    for blob in manifest.layers.iter().chain([&manifest.config]) {
+        let file =
+            blob_name(&blob.digest).ok_or_else(|| RegistryError::Invalid(name.to_owned()))?;
+        blobs.insert(target.join(file), blob.clone());
+    }
+    let image = &image;
+    let downloads = stream::iter(blobs).map(|(path, blob)| async move {
+        let mut file = tokio::fs::File::create(path)
+            .await
+            .map_err(RegistryError::Write)?;
+        image.download(&blob, &mut file).await
+    });
+    downloads
+        .buffer_unordered(DOWNLOADS_AT_ONCE)
+        .try_collect::<()>()
+        .await?;
+    let text = json!(manifest).to_string();
+    tokio::fs::write(target.join(MANIFEST), text)
+        .await
+        .map_err(RegistryError::Write)
+}
+
+/// Refuses an image that could not run here, or would lose data.
+fn check(package: &Path, image: &ImageSpec) -> io::Result<()> {
+    let config = StoredImage::open(package, image)?.config()?;
+    let own = std::env::consts::ARCH
+        .replace("x86_64", "amd64")
+        .replace("aarch64", "arm64");
+    if !["", &own].contains(&config.architecture.as_str()) {
+        return Err(io::Error::other(format!(
+            "it is for {:.32?}, but this node has an {own} processor",
+            config.architecture
+        )));
+    }
+    image.unlisted_volumes(&config).first().map_or(Ok(()), |path| {
+        Err(io::Error::other(format!(
+            "its base image has the volume {path}, whose data would be lost: add `VOLUME {path}` to the Dockerfile, or list it under `volumes` or `ephemeral` in the manifest"
+        )))
+    })
+}
+
+/// The logins in the format of `auth.json`.
+fn logins(registries: &[RegistryAccess]) -> String {
+    let all = registries.iter().filter_map(|access| {
+        let (name, password) = access.login.as_ref()?;
+        let auth = BASE64_STANDARD.encode(format!("{name}:{}", password.reveal()));
+        Some((access.host(), json!({ "auth": auth })))
+    });
+    json!({ "auths": all.collect::<BTreeMap<_, _>>() }).to_string()
+}
+
+/// The mirrors in the format of `registries.conf`. Names without a host mean Docker Hub, as in Docker.
+fn mirrors(registries: &[RegistryAccess]) -> String {
+    let each = registries.iter().map(|access| {
+        let (prefix, location, insecure) = (&access.registry, access.host(), access.is_local());
+        format!("[[registry]]\nprefix = \"{prefix}\"\nlocation = \"{location}\"\ninsecure = {insecure}\n")
+    });
+    format!(
+        "unqualified-search-registries = [\"docker.io\"]\n{}",
+        each.collect::<String>()
+    )
+}

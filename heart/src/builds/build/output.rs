@@ -1,0 +1,167 @@
+//! Forwards a build's output to the job's log while the commands run.
+//!
+//! The shim's log on disk is the buffer. It is bounded, and the commands never wait for a pacemaker. Output that was
+//! rotated away before it could be sent is replaced by a line that says how much is missing.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bytes::Bytes;
+use common::id::JobId;
+use host::error_chain;
+use pacemaker_client::Client;
+use tokio_util::sync::CancellationToken;
+
+use crate::process::shim::log;
+
+/// How often to check for output: often enough that it flows for a user who follows it.
+const LOOK_EVERY: Duration = Duration::from_millis(25);
+
+/// The most output to send in one request.
+const CHUNK_BYTES: usize = 256 * 1024;
+
+/// How long to keep sending the rest of the output after the commands have ended.
+const FINISH_WITHIN: Duration = Duration::from_secs(10);
+
+/// Forwards the output of one build.
+#[derive(Debug)]
+pub(super) struct Forwarder {
+    client: Client,
+    job: JobId,
+    log_directory: PathBuf,
+    /// How much of the output has been sent.
+    read: u64,
+    /// The length of the job's log.
+    written: u64,
+    /// A piece that may not have been stored. It is sent again unchanged: if only the response was lost, the log's
+    /// length shows that it has the piece, so nothing is duplicated.
+    pending: Option<Piece>,
+}
+
+/// A piece of output to send.
+#[derive(Debug)]
+struct Piece {
+    bytes: Bytes,
+    /// The offset of the output after it.
+    next: u64,
+}
+
+impl Forwarder {
+    pub(super) const fn new(client: Client, job: JobId, log_directory: PathBuf) -> Self {
+        Self {
+            client,
+            job,
+            log_directory,
+            read: 0,
+            written: 0,
+            pending: None,
+        }
+    }
+
+    /// Skips the output that exists now, which an earlier step of the build has sent.
+    pub(super) fn skipping_earlier(mut self) -> Self {
+        self.read = log::length(&self.log_directory).unwrap_or(0);
+        self
+    }
+
+    /// Continues after what the job's log already has.
+    pub(super) async fn behind_the_rest(mut self) -> Self {
+        self.append(&Bytes::new()).await;
+        self
+    }
+
+    /// Forwards output until `over`, then the rest. Returns the length of the job's log.
+    pub(super) async fn run(mut self, over: CancellationToken) -> u64 {
+        let mut looks = tokio::time::interval(LOOK_EVERY);
+        looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        while !over.is_cancelled() {
+            tokio::select! {
+                _ = looks.tick() => {}
+                () = over.cancelled() => break,
+            }
+            self.send_some().await;
+        }
+        let rest = async {
+            while self.send_some().await != SendOutcome::Everything {
+                looks.tick().await;
+            }
+        };
+        if tokio::time::timeout(FINISH_WITHIN, rest).await.is_err() {
+            tracing::warn!(job = %self.job, "could not send the end of a build's output in time");
+        }
+        self.written
+    }
+
+    async fn send_some(&mut self) -> SendOutcome {
+        let piece = match self.pending.take() {
+            Some(piece) => piece,
+            None => match self.next_piece() {
+                Ok(Some(piece)) => piece,
+                Ok(None) => return SendOutcome::Everything,
+                Err(error) => {
+                    tracing::warn!(job = %self.job, %error, "could not read a build's output");
+                    return SendOutcome::Nothing;
+                }
+            },
+        };
+        if self.append(&piece.bytes).await {
+            self.read = piece.next;
+            SendOutcome::Some
+        } else {
+            self.pending = Some(piece);
+            SendOutcome::Nothing
+        }
+    }
+
+    fn next_piece(&self) -> std::io::Result<Option<Piece>> {
+        let chunk = log::read(&self.log_directory, self.read, CHUNK_BYTES)?;
+        if chunk.bytes.is_empty() {
+            return Ok(None);
+        }
+        let begin = chunk.next_offset - chunk.bytes.len() as u64;
+        let missing = begin.saturating_sub(self.read);
+        let mut bytes = chunk.bytes;
+        if missing > 0 {
+            let marker = format!("\n[{missing} bytes of output were dropped]\n");
+            bytes.splice(0..0, marker.into_bytes());
+        }
+        Ok(Some(Piece {
+            bytes: Bytes::from(bytes),
+            next: chunk.next_offset,
+        }))
+    }
+
+    /// True if the log took the bytes, or already had them.
+    async fn append(&mut self, bytes: &Bytes) -> bool {
+        let end = self.written + bytes.len() as u64;
+        match self
+            .client
+            .append_job_log(self.job, self.written, bytes.clone())
+            .await
+        {
+            Ok(length) => {
+                // If the length differs, the log already had output of an earlier attempt.
+                self.written = length;
+                length == end
+            }
+            Err(error) => {
+                tracing::debug!(job = %self.job, error = error_chain(&error), "could not send a build's output: retrying");
+                false
+            }
+        }
+    }
+}
+
+/// The result of an attempt to send.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum SendOutcome {
+    /// Everything had been sent before.
+    Everything,
+    /// A piece was sent; there may be more.
+    Some,
+    /// The piece could not be read or sent.
+    Nothing,
+}
+
+#[cfg(test)]
+mod http_tests;

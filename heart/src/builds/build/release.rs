@@ -1,0 +1,167 @@
+//! Release commands and detached one-off commands, which run only once even if the heart restarts.
+//!
+//! A file records each run before it starts, and later how it ended. If a heart finds one without an end, the heart or
+//! its machine stopped while the commands ran. They may have done anything, so they do not run again.
+
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+use std::{fs, io};
+
+use common::assignment::{AssignedBuild, BuildState, PackageReference};
+use common::instance::{Failure, FailureCode};
+use tokio_util::sync::CancellationToken;
+
+use super::{Shared, remove};
+use crate::failure::failure;
+use crate::instances::keep;
+use crate::machine::directories::WorkDirectory;
+
+/// How long to keep these records; pacemakers have long received the result by then.
+const KEPT: Duration = Duration::from_secs(30 * 24 * 3600);
+
+impl Shared {
+    /// Runs the commands in the application's package, unless they have run before.
+    pub(super) async fn release(
+        &self,
+        assigned: &AssignedBuild,
+        cancelled: &CancellationToken,
+    ) -> Result<PackageReference, Failure> {
+        let record = self.directories.release(assigned.job);
+        let path = record.clone();
+        match blocking_with(move || known(&path)).await? {
+            None => {}
+            Some(BuildState::Succeeded { package }) => return Ok(package),
+            Some(BuildState::Failed { failure }) => return Err(failure),
+            Some(BuildState::Running) => return Err(interrupted(assigned)),
+        }
+        let directory = self.directories.build(assigned.job);
+        let outcome = async {
+            self.copy_source(assigned, &directory, cancelled).await?;
+            let path = record.clone();
+            let began = blocking_with(move || {
+                write(&path, &BuildState::Running)?;
+                fs::metadata(&path)?.modified()
+            });
+            let began = began.await?;
+            tracing::info!(job = %assigned.job, "release or one-off commands started");
+            let done = self.run_commands(assigned, &directory, cancelled).await;
+            // Commands that fail may have replaced kept files too.
+            let written = directory.clone();
+            keep::blocking(move || keep::save_replaced(&written)).await?;
+            // When the agent shuts down, it ends the commands.
+            done.map_err(|failure| match self.shutdown.is_cancelled() {
+                true => interrupted(assigned),
+                false => failure,
+            })?;
+            check_written(assigned, directory.clone(), began).await
+        };
+        let outcome = outcome.await.map(|()| assigned.source.clone());
+        remove(assigned.job, directory.root().to_owned()).await;
+        let state = match &outcome {
+            Ok(package) => BuildState::Succeeded {
+                package: package.clone(),
+            },
+            Err(failure) => BuildState::Failed {
+                failure: failure.clone(),
+            },
+        };
+        // The result is valid even if it cannot be written to disk.
+        if let Err(failure) = blocking_with(move || write(&record, &state)).await {
+            tracing::error!(job = %assigned.job, reason = %failure.message, "could not record how release or one-off commands ended");
+        }
+        outcome
+    }
+}
+
+/// Fails if release commands have written a database that is not kept.
+async fn check_written(
+    assigned: &AssignedBuild,
+    directory: WorkDirectory,
+    began: SystemTime,
+) -> Result<(), Failure> {
+    let subject = assigned.is_release.then(|| assigned.subject.clone());
+    let checked = keep::blocking(move || {
+        Ok(subject.map_or(Ok(()), |subject| {
+            keep::check_no_lost_database(&directory, began, &subject)
+        }))
+    });
+    checked.await?
+}
+
+fn interrupted(assigned: &AssignedBuild) -> Failure {
+    let was_stopped = "the agent or its machine stopped while";
+    match assigned.run {
+        Some(_) => {
+            let text =
+                format!("{was_stopped} the command ran, and it is not repeated automatically");
+            failure(FailureCode::Exited, text)
+        }
+        None => {
+            let text = format!(
+                "{was_stopped} the commands ran, and they are not repeated automatically: check what they did, then deploy again"
+            );
+            failure(FailureCode::ReleaseFailed, text)
+        }
+    }
+}
+
+async fn blocking_with<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, Failure> {
+    let done = tokio::task::spawn_blocking(work).await;
+    let done = done.unwrap_or_else(|error| Err(io::Error::other(error)));
+    done.map_err(|error| {
+        let text = format!("could not record that the commands run: {error}");
+        failure(FailureCode::Disk, text)
+    })
+}
+
+/// The state of an earlier run; none if this is the first.
+fn known(path: &Path) -> io::Result<Option<BuildState>> {
+    match fs::read(path) {
+        Ok(text) => return Ok(Some(serde_json::from_slice(&text)?)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) => return Err(error),
+    }
+    if let Some(directory) = path.parent() {
+        fs::create_dir_all(directory)?;
+        forget_old(directory)?;
+    }
+    Ok(None)
+}
+
+/// Writes the record; it survives a power cut after this returns.
+fn write(path: &Path, state: &BuildState) -> io::Result<()> {
+    host::write_private(path, &serde_json::to_vec(state)?)
+}
+
+fn forget_old(directory: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let age = SystemTime::now().duration_since(entry.metadata()?.modified()?);
+        if age.is_ok_and(|age| age > KEPT) {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_begin_once() {
+        let place = tempfile::tempdir().unwrap();
+        let path = place.path().join("releases/7");
+
+        assert_eq!(known(&path).unwrap(), None);
+        write(&path, &BuildState::Running).unwrap();
+        assert_eq!(known(&path).unwrap(), Some(BuildState::Running));
+        let ended = BuildState::Failed {
+            failure: failure(FailureCode::ReleaseFailed, "no"),
+        };
+        write(&path, &ended).unwrap();
+        assert_eq!(known(&path).unwrap(), Some(ended));
+    }
+}

@@ -1,0 +1,117 @@
+//! The cache that an application's builds on this node share: downloaded packages and compiled parts. Losing it only
+//! costs time.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use crate::machine::removal::discard;
+use crate::sandbox::{Mount, own_all};
+
+/// Where `prepare` commands see it.
+const INSIDE: &str = "/cache";
+/// `cached DIRECTORY FILE… -- COMMAND…`, for `prepare` scripts: runs a command that creates a directory, unless the
+/// directory already exists and was made from the same files.
+pub(super) const COMMAND: &str = include_str!("cached.sh");
+/// The size above which the cache is cleared. A few gigabytes hold several versions of everything that an application
+/// installs.
+const KEPT_BYTES: u64 = 5_000_000_000;
+/// The variables and directories of tools that ignore `XDG_CACHE_HOME`.
+const OTHERS: [(&str, &str); 3] = [
+    ("npm_config_cache", "npm"),
+    ("BUNDLE_USER_CACHE", "bundle"),
+    ("GOMODCACHE", "go-modules"),
+];
+/// Turns off progress bars and update notices, but not the log of what tools do.
+const QUIET: [(&str, &str); 4] = [
+    ("PIP_PROGRESS_BAR", "off"),
+    ("PIP_DISABLE_PIP_VERSION_CHECK", "1"),
+    ("npm_config_update_notifier", "false"),
+    ("npm_config_fund", "false"),
+];
+/// The headers that Node's native modules need; otherwise npm downloads them.
+const HEADERS: &str = "/usr/include/node/node.h";
+
+/// The cache of an application.
+#[derive(Clone, Debug)]
+pub(crate) struct Cache(pub(super) PathBuf);
+
+impl Cache {
+    /// Creates the cache if it does not exist.
+    pub(super) fn make(&self, user: Option<u32>) -> io::Result<()> {
+        fs::create_dir_all(&self.0)?;
+        let owner = fs::metadata(&self.0)?.uid();
+        match user {
+            Some(user) if user != owner => own_all(&self.0, Some(user)),
+            _ => Ok(()),
+        }
+    }
+
+    /// The mount for a sandbox.
+    pub(crate) fn mounts(&self) -> Mount {
+        Mount::write(&self.0, INSIDE)
+    }
+
+    /// Sets the variables that make common tools use the cache, unless the application sets them.
+    pub(crate) fn show(&self, environment: &mut BTreeMap<String, String>, has_sandbox: bool) {
+        let place = if has_sandbox {
+            Path::new(INSIDE)
+        } else {
+            &self.0
+        };
+        let all = [("XDG_CACHE_HOME", "")].into_iter().chain(OTHERS);
+        for (name, directory) in all {
+            let path = place.join(directory).to_string_lossy().into_owned();
+            environment.entry(name.to_owned()).or_insert(path);
+        }
+        let headers = Path::new(HEADERS).exists();
+        let headers = headers.then_some(("npm_config_nodedir", "/usr"));
+        for (name, value) in QUIET.into_iter().chain(headers) {
+            let value = value.to_owned();
+            environment.entry(name.to_owned()).or_insert(value);
+        }
+    }
+
+    /// Clears the cache if it is too large, which takes a walk through all its files.
+    pub(super) fn tidy(&self) -> io::Result<()> {
+        if host::directory_size(&self.0) > KEPT_BYTES {
+            discard(&self.0)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Removes what builds have cached. The objects of `git push` stay, because one may be waiting for this build.
+    pub(super) fn clear(&self) -> io::Result<()> {
+        for entry in fs::read_dir(&self.0)?.collect::<io::Result<Vec<_>>>()? {
+            if entry.file_name() != "push" {
+                host::remove_if_present(&entry.path())?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tools_are_told_where_it_is_and_the_application_wins() {
+        let place = tempfile::tempdir().unwrap();
+        let cache = Cache(place.path().join("cache/5"));
+        cache.make(None).unwrap();
+        fs::write(cache.0.join("wheel"), "kept").unwrap();
+        cache.make(None).unwrap();
+        cache.tidy().unwrap();
+        assert!(cache.0.join("wheel").exists());
+
+        let mut environment = BTreeMap::from([("GOMODCACHE".to_owned(), "/app/mod".to_owned())]);
+        cache.show(&mut environment, true);
+
+        assert_eq!(environment["XDG_CACHE_HOME"], "/cache/");
+        assert_eq!(environment["npm_config_cache"], "/cache/npm");
+        assert_eq!(environment["GOMODCACHE"], "/app/mod");
+    }
+}

@@ -1,0 +1,330 @@
+//! Follows the node's assignment: requests newer ones, keeps the newest on disk, and passes it on.
+//!
+//! An assignment is stored before it is applied. So a heart that starts while no pacemaker responds continues with it,
+//! and the highest term and generation that were ever applied survive the heart. Older assignments, and those of other
+//! clusters, are refused, and a pacemaker that sends one does not count as confirming the current assignment.
+//!
+//! If pacemakers keep saying for a while that this node was removed from its cluster, and none disagrees, the
+//! assignment is emptied, on disk too, and all instances are stopped.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::assignment::Assignment;
+use common::id::{Generation, NodeId, is_other_cluster};
+use host::{Backoff, error_chain};
+use pacemaker_client::{DiskKey, Removal};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::contact::{PacemakerContext, REMOVED_PAUSE};
+use super::stored_assignment::KeptAssignment;
+use crate::crash_point::CrashPoint;
+
+/// The pauses after failed requests. A restarted pacemaker is noticed within a second.
+const WATCH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+
+/// Follows the assignment until the heart shuts down.
+#[derive(Debug)]
+pub(crate) struct Follower {
+    pub(crate) talking: PacemakerContext,
+    /// The newest assignment. This is a state, not a queue, so the main loop may skip older ones.
+    pub(crate) newest: watch::Sender<Option<Arc<Assignment>>>,
+    /// The key that encrypts the stored assignment.
+    pub(crate) key: Arc<DiskKey>,
+}
+
+impl Follower {
+    /// Requests assignments until the heart shuts down.
+    pub(crate) async fn run(self) {
+        let mut backoff = WATCH_BACKOFF;
+        // The first request returns immediately: it confirms the current assignment.
+        let mut is_confirmed = false;
+        let held = self.newest.borrow().clone();
+        let path = self.talking.directories.assignment();
+        let mut kept = KeptAssignment::new(path, Arc::clone(&self.key), held);
+        let mut removal = Removal::default();
+        loop {
+            let after = if is_confirmed {
+                self.held()
+            } else {
+                Generation(0)
+            };
+            let sent = self.talking.clock.now();
+            let answer = tokio::select! {
+                () = self.talking.shutdown.cancelled() => return,
+                answer = self.ask(after, is_confirmed, &mut kept) => answer,
+            };
+            let Some(answer) = answer else {
+                is_confirmed = false;
+                continue;
+            };
+            if removal.is_believed(&answer, Instant::now().into_std()) {
+                self.leave(&mut kept).await;
+            }
+            let trouble = match answer {
+                Ok(None) => None,
+                Ok(Some(assignment)) => self
+                    .take(assignment, &mut kept)
+                    .await
+                    .err()
+                    .map(|refusal| refusal.to_string()),
+                Err(error) => Some(error_chain(&error)),
+            };
+            match trouble {
+                None => {
+                    // If asked for a newer assignment, a pacemaker that lags behind answers from its own state. Only a
+                    // request from generation zero returns the newest assignment that has been acknowledged anywhere.
+                    if after == Generation(0) {
+                        self.talking.contact.note_confirmed(sent);
+                    }
+                    self.talking.contact.note_removed(false);
+                    is_confirmed = true;
+                    backoff.reset();
+                }
+                Some(reason) => {
+                    if backoff.is_fresh() {
+                        tracing::warn!(
+                            reason,
+                            "could not get an assignment from any pacemaker: retrying"
+                        );
+                    }
+                    is_confirmed = false;
+                    let is_removed = removal.is_said() && self.talking.contact.is_removed();
+                    let pause = if is_removed {
+                        REMOVED_PAUSE
+                    } else {
+                        backoff.next_wait()
+                    };
+                    if tokio::time::timeout(pause, self.talking.shutdown.cancelled())
+                        .await
+                        .is_ok()
+                    {
+                        return;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Requests a newer assignment, and stores the current one meanwhile. `None` if the current one must be confirmed
+    /// first.
+    async fn ask(
+        &self,
+        after: Generation,
+        is_confirmed: bool,
+        kept: &mut KeptAssignment,
+    ) -> Option<Result<Option<Assignment>, pacemaker_client::Error>> {
+        let PacemakerContext { client, node, .. } = &self.talking;
+        let mut watch = std::pin::pin!(client.watch_assignment(*node, after));
+        loop {
+            tokio::select! {
+                () = self.talking.contact.confirm.notified(), if is_confirmed => return None,
+                () = kept.due() => kept.store().await,
+                answer = &mut watch => return Some(answer),
+            }
+        }
+    }
+
+    fn held(&self) -> Generation {
+        self.newest
+            .borrow()
+            .as_ref()
+            .map_or(Generation(0), |held| held.generation)
+    }
+
+    /// Applies a newer assignment, or one of the same generation with a later term.
+    async fn take(&self, assignment: Assignment, kept: &mut KeptAssignment) -> Result<(), Refusal> {
+        let verdict = judge(
+            &assignment,
+            self.talking.node,
+            &self.talking.cluster,
+            self.newest.borrow().as_deref(),
+        );
+        if verdict? == Verdict::Known {
+            return Ok(());
+        }
+        let assignment = Arc::new(assignment);
+        // If this fails, the assignment is applied anyway: a full disk must not prevent applications from being
+        // stopped.
+        kept.write(&assignment).await;
+        self.talking.crash.at(CrashPoint::AfterAssignment);
+        self.newest.send_replace(Some(assignment));
+        Ok(())
+    }
+
+    /// Empties the assignment, because the cluster has removed this node.
+    async fn leave(&self, kept: &mut KeptAssignment) {
+        self.talking.contact.note_removed(true);
+        let held = self.newest.borrow().clone();
+        let Some(held) = held.filter(|held| !is_empty(held)) else {
+            return;
+        };
+        tracing::error!(
+            instances = held.instances.len(),
+            "this node was removed from its cluster: stopping all its instances"
+        );
+        let nothing = Arc::new(Assignment {
+            instances: Vec::new(),
+            builds: Vec::new(),
+            log_drains: Vec::new(),
+            ..(*held).clone()
+        });
+        kept.write(&nothing).await;
+        self.newest.send_replace(Some(nothing));
+        // No pacemaker may ever send this again.
+        kept.store().await;
+    }
+}
+
+fn is_empty(assignment: &Assignment) -> bool {
+    assignment.instances.is_empty()
+        && assignment.builds.is_empty()
+        && assignment.log_drains.is_empty()
+}
+
+/// How an assignment relates to the current one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    /// Newer, or of the same generation with a later term: it is stored and applied.
+    News,
+    /// The same as the current one.
+    Known,
+}
+
+/// Why an assignment is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+enum Refusal {
+    /// The pacemaker or this node's own ID is wrong.
+    #[error("refused the assignment of node {0}: this is another node")]
+    OtherNode(NodeId),
+    /// The cluster was created again, or the node uses the addresses of another cluster.
+    #[error(
+        "refused the assignment of cluster {found}: this node belongs to cluster {own}; give it the addresses of its own pacemakers, or let it join the other cluster with a new data directory"
+    )]
+    OtherCluster {
+        /// This node's cluster.
+        own: String,
+        /// The assignment's cluster.
+        found: String,
+    },
+    /// The leader that created it was replaced, or the pacemaker that sent it lags behind.
+    #[error(
+        "refused an assignment of term {term}, generation {generation}: older than the current one of term {held_term}, generation {held_generation}"
+    )]
+    Older {
+        /// Its term.
+        term: u64,
+        /// Its generation.
+        generation: Generation,
+        /// The highest term seen.
+        held_term: u64,
+        /// The highest generation seen.
+        held_generation: Generation,
+    },
+}
+
+/// Decides what to do with an assignment. Within a cluster, a generation always has the same content.
+fn judge(
+    assignment: &Assignment,
+    node: NodeId,
+    cluster: &str,
+    held: Option<&Assignment>,
+) -> Result<Verdict, Refusal> {
+    if assignment.node != node {
+        return Err(Refusal::OtherNode(assignment.node));
+    }
+    let own = match (cluster, held) {
+        ("", Some(held)) => held.cluster.as_str(),
+        (told, _) => told,
+    };
+    if is_other_cluster(own, &assignment.cluster) {
+        return Err(Refusal::OtherCluster {
+            own: own.to_owned(),
+            found: assignment.cluster.clone(),
+        });
+    }
+    let Some(held) = held else {
+        return Ok(Verdict::News);
+    };
+    if assignment.term < held.term || assignment.generation < held.generation {
+        return Err(Refusal::Older {
+            term: assignment.term,
+            generation: assignment.generation,
+            held_term: held.term,
+            held_generation: held.generation,
+        });
+    }
+    let is_known = (assignment.term, assignment.generation) == (held.term, held.generation)
+        && assignment.cluster == held.cluster
+        // An older `pm` stored this generation without them.
+        && assignment.log_drains.len() == held.log_drains.len();
+    Ok(if is_known {
+        Verdict::Known
+    } else {
+        Verdict::News
+    })
+}
+
+/// The newest assignment; none until one comes from a pacemaker or the disk.
+pub(crate) type Assignments = watch::Receiver<Option<Arc<Assignment>>>;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples;
+
+    fn judged(term: u64, generation: u64) -> Result<Verdict, Refusal> {
+        let mut held = samples::assignment(Vec::new());
+        (held.term, held.generation) = (5, Generation(10));
+        let mut next = held.clone();
+        (next.term, next.generation) = (term, Generation(generation));
+        judge(&next, NodeId(1), "", Some(&held))
+    }
+
+    #[test]
+    fn only_newer_assignments_of_a_current_term_are_obeyed() {
+        assert_eq!(judged(5, 11), Ok(Verdict::News));
+        assert_eq!(judged(6, 11), Ok(Verdict::News));
+        assert_eq!(judged(6, 10), Ok(Verdict::News));
+        assert_eq!(judged(5, 10), Ok(Verdict::Known));
+        for (term, generation) in [(5, 9), (4, 11), (4, 10), (6, 9)] {
+            assert!(matches!(
+                judged(term, generation),
+                Err(Refusal::Older { .. })
+            ));
+        }
+    }
+
+    #[test]
+    fn an_assignment_of_another_node_is_refused() {
+        assert_eq!(
+            judge(&samples::assignment(Vec::new()), NodeId(2), "", None),
+            Err(Refusal::OtherNode(NodeId(1)))
+        );
+    }
+
+    #[test]
+    fn an_assignment_of_another_cluster_is_refused_whoever_knows_the_own_one() {
+        let of = |cluster: &str| Assignment {
+            cluster: cluster.to_owned(),
+            generation: Generation(99),
+            ..samples::assignment(Vec::new())
+        };
+        let other = |own: &str| {
+            Err(Refusal::OtherCluster {
+                own: own.to_owned(),
+                found: "b".to_owned(),
+            })
+        };
+
+        assert_eq!(judge(&of("b"), NodeId(1), "a", None), other("a"));
+        assert_eq!(judge(&of("b"), NodeId(1), "", Some(&of("a"))), other("a"));
+        assert_eq!(judge(&of(""), NodeId(1), "a", None), Ok(Verdict::News));
+        // The first cluster that an assignment names is accepted.
+        assert_eq!(
+            judge(&of("b"), NodeId(1), "", Some(&of(""))),
+            Ok(Verdict::News)
+        );
+    }
+}

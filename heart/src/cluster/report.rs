@@ -1,0 +1,160 @@
+//! Reports what runs on this node: the complete state, immediately after any change and at least twice a second.
+//!
+//! The main loop publishes a [`Snapshot`], and this task posts the newest one. A slow pacemaker delays only reports,
+//! and changes in the meantime are combined into one.
+
+mod load;
+mod overload;
+
+pub use load::read as machine_load;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::assignment::{HeartReport, InstanceReport, Isolation, REPORT_INTERVAL, Report};
+use common::instance::InstanceState;
+use common::protocol::ProtocolVersion;
+use common::time::Span;
+use host::error_chain;
+use tokio::sync::watch;
+use tokio::time::MissedTickBehavior;
+
+use super::contact::{PacemakerContext, REMOVED_PAUSE, node_ttl};
+use super::follow::Assignments;
+use crate::crash_point::CrashPoint;
+use crate::instances::keep_lease::LeaseKeeper;
+use crate::instances::snapshot::Snapshot;
+use crate::instances::snapshot::Usages;
+use crate::metrics::Metrics;
+use crate::output::log_drains::DrainStatuses;
+use crate::runtimes::server::watch_programs;
+
+/// How long to wait for the acknowledgment of a report before posting a newer one. This lets the client try each of
+/// five pacemakers for a second. With less time, it would always start with the same ones, and never reach the one
+/// that responds.
+const ACKNOWLEDGED_WITHIN: Duration = Duration::from_secs(6);
+
+/// Posts reports until the heart shuts down.
+#[derive(Debug)]
+pub(crate) struct Reporter {
+    pub(crate) talking: PacemakerContext,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) snapshot: watch::Receiver<Snapshot>,
+    /// The TTL until an assignment contains it.
+    pub(crate) node_ttl: Span,
+    /// The lease of exclusive instances, if they are fenced.
+    pub(crate) lease: Option<LeaseKeeper>,
+    /// What instances use, from the last measurement.
+    pub(crate) usages: watch::Receiver<Arc<Usages>>,
+    /// How this node isolates applications.
+    pub(crate) isolation: Isolation,
+    /// Names the managed servers whose programs are watched.
+    pub(crate) assignments: Assignments,
+    /// The status of each log drain, which the task of the drains updates.
+    pub(crate) log_drains: watch::Sender<DrainStatuses>,
+}
+
+/// Logs that reports have begun to fail, or work again.
+fn log_change(outcome: &Result<(), String>, was_heard: bool) {
+    match outcome {
+        Err(reason) if was_heard => {
+            tracing::warn!(reason, "could not report to any pacemaker: retrying");
+        }
+        Ok(()) if !was_heard => tracing::info!("reporting to a pacemaker works again"),
+        Ok(()) | Err(_) => {}
+    }
+}
+
+impl Reporter {
+    /// Posts reports until the heart shuts down.
+    pub(crate) async fn run(mut self) {
+        let incarnation = getrandom::u64().unwrap_or_else(|_| u64::from(std::process::id()));
+        let mut sequence = 0;
+        let mut beat = tokio::time::interval(REPORT_INTERVAL.duration());
+        beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut is_heard = true;
+        let mut overloads = overload::Overloads::default();
+        let missing = watch_programs(self.assignments.clone(), self.talking.directories.clone());
+        loop {
+            tokio::select! {
+                () = self.talking.shutdown.cancelled() => return,
+                _ = beat.tick() => {}
+                // Where an instance has written, which `pm deploy` shows at its end.
+                Ok(()) = self.usages.changed(), if is_heard => {}
+                // If no pacemaker responds, changes wait for the next interval.
+                changed = self.snapshot.changed(), if is_heard => if changed.is_err() {
+                    return;
+                },
+            }
+            sequence += 1;
+            let mut snapshot = self.snapshot.borrow_and_update().clone();
+            let usages = Arc::clone(&self.usages.borrow_and_update());
+            let is_measured = |one: &&mut InstanceReport| {
+                one.pid.is_some() || one.state == InstanceState::Running
+            };
+            for instance in snapshot.instances.iter_mut().filter(is_measured) {
+                instance.usage = usages.get(&instance.id).cloned();
+            }
+            if snapshot.instances.iter().any(|one| one.pid.is_some()) {
+                self.talking.crash.at(CrashPoint::BeforeReport);
+            }
+            let report = Report {
+                cluster: match self.talking.cluster.as_str() {
+                    "" => snapshot.cluster,
+                    told => told.to_owned(),
+                },
+                node: self.talking.node,
+                heart: Some(HeartReport {
+                    incarnation,
+                    sequence,
+                    assignment: snapshot.assignment,
+                    overloaded: overloads.look(&snapshot.instances),
+                    instances: snapshot.instances,
+                    builds: snapshot.builds,
+                    load: load::read(self.talking.directories.root()),
+                    isolation: Some(self.isolation.clone()),
+                    missing_programs: missing.borrow().clone(),
+                    log_drains: self.log_drains.borrow().clone(),
+                    protocol: ProtocolVersion::THIS,
+                }),
+                router: None,
+            };
+            let ttl = node_ttl(snapshot.node_ttl, self.node_ttl);
+            let shutdown = self.talking.shutdown.clone();
+            let outcome = tokio::select! {
+                () = shutdown.cancelled() => return,
+                outcome = self.post(&report, ttl) => outcome,
+            };
+            log_change(&outcome, is_heard);
+            is_heard = outcome.is_ok();
+            if self.talking.contact.is_removed() {
+                let pause = tokio::time::timeout(REMOVED_PAUSE, shutdown.cancelled());
+                if pause.await.is_ok() {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Posts a report. An error says why it was not acknowledged.
+    async fn post(&mut self, report: &Report, ttl: Span) -> Result<(), String> {
+        let sent = self.talking.clock.now();
+        let posted =
+            tokio::time::timeout(ACKNOWLEDGED_WITHIN, self.talking.client.report(report)).await;
+        let reason = match posted {
+            Ok(Ok(_)) => {
+                let until = sent.after(ttl);
+                // Extend the lease first, because the main loop may start exclusive instances as soon as it knows.
+                if let Some(lease) = &mut self.lease {
+                    lease.extend(self.talking.clock.boot_time(until)).await;
+                }
+                self.talking.contact.note_acknowledged(sent, ttl);
+                return Ok(());
+            }
+            Ok(Err(error)) => error_chain(&error),
+            Err(_) => format!("not acknowledged within {}s", ACKNOWLEDGED_WITHIN.as_secs()),
+        };
+        self.metrics.note_report_failure();
+        Err(reason)
+    }
+}

@@ -1,0 +1,46 @@
+//! Finds instances that are too slow for their load.
+//!
+//! If connections arrive faster than a program accepts them, its queue fills up, and the kernel drops new ones. To a
+//! router, that looks like a dead machine. Only this node can tell the difference.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use common::assignment::InstanceReport;
+use common::id::InstanceId;
+use common::instance::InstanceState;
+use tokio::time::Instant;
+
+use crate::machine::listening::ports_with_full_queues;
+
+/// An instance stays overloaded this long after its queue was last full. A queue has room for a moment after each
+/// accepted connection, and routers take up to four seconds to notice that connecting works again.
+const REMEMBERED_FOR: Duration = Duration::from_secs(10);
+
+/// When the queue of each instance was last seen full.
+#[derive(Debug, Default)]
+pub(super) struct Overloads(BTreeMap<InstanceId, Instant>);
+
+impl Overloads {
+    /// Looks at the queues, and returns the instances that are overloaded.
+    pub(super) fn look(&mut self, instances: &[InstanceReport]) -> BTreeSet<InstanceId> {
+        let running = || {
+            instances
+                .iter()
+                .filter(|one| one.state == InstanceState::Running)
+        };
+        if running().any(|one| one.port.is_some()) {
+            match ports_with_full_queues() {
+                Ok(ports) => {
+                    let full =
+                        running().filter(|one| one.port.is_some_and(|it| ports.contains(&it)));
+                    self.0.extend(full.map(|one| (one.id, Instant::now())));
+                }
+                Err(error) => tracing::debug!(%error, "could not read the queues of sockets"),
+            }
+        }
+        self.0
+            .retain(|id, at| at.elapsed() < REMEMBERED_FOR && running().any(|one| one.id == *id));
+        self.0.keys().copied().collect()
+    }
+}

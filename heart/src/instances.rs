@@ -1,0 +1,18 @@
+//! The instances of this node. `sync` is the main loop: `plan` decides, and `execute` acts.
+
+pub(crate) mod adopt;
+pub(crate) mod attended;
+pub(crate) mod execute;
+pub(crate) mod freeze;
+pub(crate) mod health;
+pub(crate) mod keep;
+pub(crate) mod keep_lease;
+pub mod local;
+pub(crate) mod network;
+pub(crate) mod one_off;
+pub mod plan;
+pub mod sandbox_planner;
+pub(crate) mod shared_directories;
+pub(crate) mod snapshot;
+pub(crate) mod sync;
+pub(crate) mod usage;

@@ -1,0 +1,530 @@
+//! What an earlier heart left behind: processes to adopt, records to read, debris to remove.
+//!
+//! Runs once, before anything else. A process is adopted only if its shim is provably the recorded one (PID, start
+//! time and boot ID, verified through a pidfd). An unrelated process that has this PID today is neither adopted nor
+//! signalled. Instances that are not in the journal are killed and removed.
+//!
+//! What cannot be removed, perhaps because an administrator mounted something there, is logged and skipped: at most,
+//! its own instance fails.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use common::id::{ApplicationId, InstanceId};
+use common::instance::{Failure, FailureCode};
+use host::{error_chain, remove_if_present};
+
+use super::local::{
+    Condition, Entry, KILL_MARGIN, LocalInstance, StopReason, delay_before_restart,
+};
+use crate::failure::failure;
+use crate::machine::clock::Moment;
+use crate::machine::directories::{Directories, WorkDirectory};
+use crate::machine::processes::ProcessIdentity;
+use crate::machine::removal::discard;
+use crate::process::ending::End;
+use crate::process::runs;
+use crate::process::shim::{self, ExitRecord, ProcessRecord, StoredSpecification};
+
+/// How long to wait for the record of a shim that a killed heart had just started. It normally takes a millisecond.
+const SHIM_BEGINS_WITHIN: Duration = Duration::from_millis(500);
+
+/// The pause between two checks for that record.
+const LOOK_EVERY: Duration = Duration::from_millis(2);
+
+/// Could not read an earlier heart's directory.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A directory or a record.
+    #[error("could not read what an earlier heart left in {}", path.display())]
+    Read {
+        /// The path.
+        path: PathBuf,
+        /// The cause.
+        #[source]
+        source: io::Error,
+    },
+    /// Could not end a process that belongs to no instance.
+    #[error("could not end what is left of a run in {}", path.display())]
+    Kill {
+        /// Its run directory.
+        path: PathBuf,
+        /// The cause.
+        #[source]
+        source: io::Error,
+    },
+}
+
+/// The state of a run that an earlier heart started.
+enum EarlierRun {
+    /// There was no run.
+    Nothing,
+    /// It is still running.
+    Alive(ProcessRecord),
+    /// Its records are unreadable, and its processes may still be running.
+    Unclear(ProcessRecord),
+    /// It has ended. There is an exit record, unless its shim was killed.
+    Ended,
+}
+
+/// Says whether an instance's package is unpacked in a way that the node can use with its current configuration.
+type CanUse<'a> = &'a dyn Fn(&WorkDirectory, ApplicationId) -> bool;
+
+/// Examines everything on disk, and returns the instances of this node.
+///
+/// # Errors
+/// If a directory cannot be read, or a process without an instance cannot be ended.
+pub(crate) fn adopt(
+    directories: &Directories,
+    entries: BTreeMap<InstanceId, Entry>,
+    boot_id: &str,
+    can_use: CanUse<'_>,
+) -> Result<BTreeMap<InstanceId, LocalInstance>, Error> {
+    remove_strays(directories, &entries)?;
+    remove_builds(directories)?;
+    let mut instances = BTreeMap::new();
+    for (id, entry) in entries {
+        let held = adopt_instance(directories, id, entry, boot_id, can_use)?;
+        instances.insert(id, held);
+    }
+    Ok(instances)
+}
+
+fn adopt_instance(
+    directories: &Directories,
+    id: InstanceId,
+    mut entry: Entry,
+    boot_id: &str,
+    can_use: CanUse<'_>,
+) -> Result<LocalInstance, Error> {
+    let directory = directories.instance(id);
+    if entry.boot_id != boot_id {
+        // No process survives a reboot, and its records may be incomplete on disk.
+        for path in directory.runs() {
+            remove_or_leave(&path);
+        }
+    }
+    end_run(&directory.keep_run(), id);
+    end_run(&directory.startup(), id);
+    let found = find_run(&directory.run(), id).unwrap_or_else(|error| {
+        // An instance with unreadable records must not prevent the adoption of others.
+        tracing::error!(instance = %id, error = error_chain(&error), "could not adopt an instance");
+        unclear(&directory.run(), id)
+    });
+    let has_passed = runs::has_passed(&directory.run());
+    let is_lost = entry.boot_id != boot_id && !entry.is_synced;
+    let is_complete = can_use(&directory, entry.application);
+    entry.is_laid_out = entry.is_laid_out && !is_lost && is_complete;
+    if entry.is_laid_out {
+        boot_id.clone_into(&mut entry.boot_id);
+    } else if !matches!(found, EarlierRun::Alive(_) | EarlierRun::Unclear(_)) {
+        reset(&directory, &mut entry, boot_id);
+    }
+    let (condition, failure) = match found {
+        EarlierRun::Alive(process) if was_moved(&directory) => {
+            (stop_moved(process, id, &entry), None)
+        }
+        EarlierRun::Alive(process) => {
+            tracing::info!(instance = %id, pid = process.application.pid, "adopted a process");
+            let condition = if has_passed {
+                Condition::Running {
+                    process,
+                    since: Moment(0),
+                }
+            } else {
+                Condition::Starting(process)
+            };
+            (condition, None)
+        }
+        EarlierRun::Unclear(process) => {
+            let text = "could not read the records of the process: ending it";
+            let condition = Condition::Stopping {
+                process,
+                kill_at: Moment(0),
+                reason: StopReason::Failed(failure(FailureCode::Exited, text)),
+            };
+            (condition, None)
+        }
+        EarlierRun::Ended => {
+            let end = End::read(&directory.run());
+            entry.needs_startup |= end.was_asked && !entry.is_asleep;
+            (Condition::Idle, unwatched(end, &entry))
+        }
+        EarlierRun::Nothing => (Condition::Idle, None),
+    };
+    let is_over = condition == Condition::Idle;
+    let mut held = LocalInstance::idle(entry);
+    held.condition = condition;
+    if failure.is_some() {
+        held.entry.failure = failure;
+    }
+    if is_over && held.entry.failure.is_some() {
+        let delay = delay_before_restart(held.entry.restarts, has_passed);
+        held.retry_at = Some(Moment(0).after(delay));
+    }
+    Ok(held)
+}
+
+/// True if the instance's process was started in another directory, which was then moved or copied here.
+fn was_moved(directory: &WorkDirectory) -> bool {
+    // The old path may still lead here, through a link or a mount.
+    let identity = |path: &Path| fs::metadata(path).ok().map(|one| (one.dev(), one.ino()));
+    StoredSpecification::read(&directory.run()).is_ok_and(|stored| {
+        let original = stored.specification.log_directory.parent();
+        original.and_then(identity) != identity(directory.root())
+    })
+}
+
+/// Stops a process that still uses the old place of the data directory. It starts again here, and has not crashed.
+fn stop_moved(process: ProcessRecord, id: InstanceId, entry: &Entry) -> Condition {
+    tracing::warn!(instance = %id, "restarting an instance that was running while the data directory was moved");
+    runs::request_stop(&process);
+    Condition::Stopping {
+        process,
+        kill_at: Moment(0).after(entry.grace).after(KILL_MARGIN),
+        reason: StopReason::NotWanted,
+    }
+}
+
+/// The failure of a run that ended without being asked to, after adding it to the log. None if the heart that saw the
+/// end has recorded it in the journal, or if the shim was killed too: in a power cut, nothing has crashed.
+fn unwatched(end: End, entry: &Entry) -> Option<Failure> {
+    if end.is_noted && entry.failure.is_some() {
+        return None;
+    }
+    // An earlier release noticed ends without adding them to the log.
+    let may_be_known = end.was_asked || entry.failure.is_some();
+    let unwatched = if may_be_known {
+        ""
+    } else {
+        ", while the agent was not running"
+    };
+    let ended = format!("the process {}{unwatched}", end.words);
+    end.note(&ended);
+    let mut failure = failure(FailureCode::Exited, ended);
+    failure.output_tail = end.output_tail;
+    let has_crashed = !end.was_asked && !end.was_lost;
+    has_crashed.then_some(failure)
+}
+
+/// What to do with a run whose records are unreadable or that could not be ended: nothing may start while it may still
+/// be running.
+fn unclear(run_directory: &Path, id: InstanceId) -> EarlierRun {
+    let record = ProcessRecord::read(run_directory).ok().flatten();
+    match record.filter(|record| is_of_this_boot(&record.shim)) {
+        Some(process) => EarlierRun::Unclear(process),
+        None => {
+            if let Err(error) = kill(run_directory, id) {
+                tracing::error!(instance = %id, error = error_chain(&error), "could not end an unclear run");
+            }
+            EarlierRun::Ended
+        }
+    }
+}
+
+/// Removes the instance's files, which may be incomplete.
+fn reset(directory: &WorkDirectory, entry: &mut Entry, boot_id: &str) {
+    for path in directory.files() {
+        remove_or_leave(&path);
+    }
+    entry.is_laid_out = false;
+    entry.is_synced = false;
+    entry.needs_startup = true;
+    boot_id.clone_into(&mut entry.boot_id);
+}
+
+/// Removes debris, or logs why it cannot.
+fn remove_or_leave(path: &Path) {
+    if let Err(error) = remove_if_present(path) {
+        tracing::error!(path = %path.display(), %error, "could not remove a file or directory of an earlier run");
+    }
+}
+
+/// Ends and removes instances that are not in the journal.
+fn remove_strays(
+    directories: &Directories,
+    entries: &BTreeMap<InstanceId, Entry>,
+) -> Result<(), Error> {
+    for path in list(&directories.instances())? {
+        let id: Option<InstanceId> = path
+            .file_name()
+            .and_then(|name| name.to_str()?.parse().ok());
+        if id.is_some_and(|id| entries.contains_key(&id)) {
+            continue;
+        }
+        let directory = WorkDirectory::at(path.clone());
+        if let Some(id) = id
+            && !directory
+                .runs()
+                .map(|run| end_run(&run, id))
+                .iter()
+                .all(|has_ended| *has_ended)
+        {
+            // Its records are the only trace of what is still running, so the next heart needs them to try again.
+            continue;
+        }
+        tracing::info!(directory = %path.display(), "removing an instance that is not in the journal");
+        remove_or_leave(&path);
+    }
+    Ok(())
+}
+
+/// Ends and removes all builds. Those that are still assigned start over.
+fn remove_builds(directories: &Directories) -> Result<(), Error> {
+    for path in list(&directories.builds())? {
+        let run = WorkDirectory::at(path.clone()).run();
+        if !end_run(&run, crate::builds::build::NO_INSTANCE) {
+            continue;
+        }
+        if let Err(error) = discard(&path) {
+            tracing::error!(path = %path.display(), %error, "could not remove a build of an earlier heart");
+        }
+    }
+    Ok(())
+}
+
+fn list(directory: &Path) -> Result<Vec<PathBuf>, Error> {
+    let read = |source| Error::Read {
+        path: directory.to_owned(),
+        source,
+    };
+    fs::create_dir_all(directory).map_err(read)?;
+    fs::read_dir(directory)
+        .map_err(read)?
+        .map(|entry| entry.map(|entry| entry.path()).map_err(read))
+        .collect()
+}
+
+/// Ends what is left of a run. If that fails, logs it and returns false, because the heart must start anyway.
+fn end_run(run_directory: &Path, id: InstanceId) -> bool {
+    let ended = find_run(run_directory, id).and_then(|found| match found {
+        EarlierRun::Alive(_) | EarlierRun::Unclear(_) => kill(run_directory, id),
+        EarlierRun::Nothing | EarlierRun::Ended => Ok(()),
+    });
+    if let Err(error) = ended {
+        tracing::error!(instance = %id, error = error_chain(&error), "could not end what is left of a run");
+        return false;
+    }
+    true
+}
+
+fn find_run(run_directory: &Path, id: InstanceId) -> Result<EarlierRun, Error> {
+    let read = |source| Error::Read {
+        path: run_directory.to_owned(),
+        source,
+    };
+    let begin = Instant::now();
+    loop {
+        let process = ProcessRecord::read(run_directory).map_err(read)?;
+        let exit = ExitRecord::read(run_directory).map_err(read)?;
+        match (process, exit) {
+            (_, Some(_)) => return Ok(EarlierRun::Ended),
+            (Some(process), None) if process.shim.is_alive() => {
+                return Ok(EarlierRun::Alive(process));
+            }
+            (Some(process), None) => return lost_shim(run_directory, id, &process),
+            (None, None) => {}
+        }
+        // Either nothing was started, or a shim is about to write its record.
+        let specification = run_directory.join("specification.json");
+        if !specification.exists() {
+            return Ok(EarlierRun::Nothing);
+        }
+        if begin.elapsed() > SHIM_BEGINS_WITHIN {
+            // If the shim starts later after all, it ends its process.
+            shim::call_off(run_directory, id).map_err(|source| Error::Kill {
+                path: run_directory.to_owned(),
+                source,
+            })?;
+            return Ok(EarlierRun::Nothing);
+        }
+        pause();
+    }
+}
+
+/// The state of a run whose shim disappeared without an exit record.
+fn lost_shim(
+    run_directory: &Path,
+    id: InstanceId,
+    process: &ProcessRecord,
+) -> Result<EarlierRun, Error> {
+    // It may have ended normally since the last check.
+    let exit = ExitRecord::read(run_directory).map_err(|source| Error::Read {
+        path: run_directory.to_owned(),
+        source,
+    })?;
+    if exit.is_none() && is_of_this_boot(&process.shim) {
+        kill(run_directory, id)?;
+    }
+    Ok(EarlierRun::Ended)
+}
+
+fn is_of_this_boot(shim: &ProcessIdentity) -> bool {
+    ProcessIdentity::current().is_ok_and(|own| own.boot_id == shim.boot_id)
+}
+
+fn kill(run_directory: &Path, id: InstanceId) -> Result<(), Error> {
+    shim::kill_tree(run_directory, id).map_err(|source| Error::Kill {
+        path: run_directory.to_owned(),
+        source,
+    })
+}
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a shim that is not a child of this process can only be polled; nothing else runs yet"
+)]
+fn pause() {
+    std::thread::sleep(LOOK_EVERY);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples;
+
+    const ONE: InstanceId = InstanceId(1);
+
+    fn has_code(directory: &WorkDirectory, _: ApplicationId) -> bool {
+        directory.code().is_dir()
+    }
+
+    /// A directory with one laid-out instance of the given boot, with unreadable records.
+    fn adopted(
+        boot_id: &str,
+        is_synced: bool,
+    ) -> (LocalInstance, WorkDirectory, tempfile::TempDir) {
+        let root = tempfile::tempdir().unwrap();
+        let directories = Directories::new(root.path().to_owned());
+        let directory = directories.instance(ONE);
+        fs::create_dir_all(directory.code()).unwrap();
+        fs::create_dir_all(directory.run()).unwrap();
+        for record in ["specification.json", "process.json"] {
+            fs::write(directory.run().join(record), "").unwrap();
+        }
+        let mut entry = Entry::new(&samples::instance(1), boot_id);
+        (entry.is_laid_out, entry.is_synced) = (true, is_synced);
+        entry.port = Some(20_000);
+        let entries = BTreeMap::from([(ONE, entry)]);
+
+        let mut instances = adopt(&directories, entries, "this boot", &has_code).unwrap();
+
+        (instances.remove(&ONE).unwrap(), directory, root)
+    }
+
+    #[test]
+    fn after_a_power_cut_only_what_is_known_to_be_on_disk_is_used() {
+        let (held, directory, _root) = adopted("another boot", false);
+        assert!(!held.entry.is_laid_out);
+        assert!(!directory.code().exists());
+
+        let (held, directory, _root) = adopted("another boot", true);
+        assert!(held.entry.is_laid_out);
+        assert!(directory.code().exists());
+        assert_eq!(held.entry.boot_id, "this boot");
+        assert_eq!(held.entry.port, Some(20_000));
+        assert_eq!(
+            (held.condition, held.entry.failure),
+            (Condition::Idle, None)
+        );
+    }
+
+    #[test]
+    fn process_whose_records_were_lost_has_not_crashed() {
+        let (held, _, _root) = adopted("this boot", false);
+
+        assert_eq!(
+            (held.condition, held.entry.failure),
+            (Condition::Idle, None)
+        );
+        assert!(held.entry.is_laid_out);
+    }
+
+    #[test]
+    fn an_end_that_the_journal_has_is_not_told_as_unwatched() {
+        let run = tempfile::tempdir().unwrap();
+        let exit = r#"{"kind": "exited", "code": 1, "at": 1766252453000, "output_lost": 0}"#;
+        fs::write(run.path().join("exit.json"), exit).unwrap();
+        let mut entry = Entry::new(&samples::instance(1), "this boot");
+        let message = |entry: &Entry| unwatched(End::read(run.path()), entry).unwrap().message;
+        assert!(message(&entry).ends_with("while the agent was not running"));
+
+        entry.failure = Some(failure(FailureCode::Exited, "the process exited"));
+
+        assert!(!message(&entry).contains("not running"));
+    }
+
+    #[test]
+    fn a_process_of_unclear_records_is_stopped_before_anything_is_started() {
+        let root = tempfile::tempdir().unwrap();
+        let directories = Directories::new(root.path().to_owned());
+        let directory = directories.instance(ONE);
+        fs::create_dir_all(directory.run()).unwrap();
+        let own = ProcessIdentity::current().unwrap();
+        let process = ProcessRecord {
+            shim: own.clone(),
+            application: own.clone(),
+            output_pipe: 0,
+        };
+        let text = serde_json::to_vec(&process).unwrap();
+        fs::write(directory.run().join("process.json"), text).unwrap();
+        fs::write(directory.run().join("exit.json"), "").unwrap();
+        let entry = Entry::new(&samples::instance(1), &own.boot_id);
+
+        let entries = BTreeMap::from([(ONE, entry)]);
+        let instances = adopt(&directories, entries, &own.boot_id, &has_code).unwrap();
+
+        let condition = &instances[&ONE].condition;
+        assert!(
+            matches!(condition, Condition::Stopping { process: found, .. } if *found == process)
+        );
+    }
+
+    #[test]
+    fn what_cannot_be_removed_keeps_nobody_from_starting() {
+        testing::require(&[testing::need::ROOT]);
+        let root = tempfile::tempdir().unwrap();
+        let directories = Directories::new(root.path().to_owned());
+        let stray = directories.instance(InstanceId(2)).code();
+        let build = directories.build(common::id::JobId(3)).root().to_owned();
+        let _mounts = [&stray, &build].map(|path| {
+            fs::create_dir_all(path).unwrap();
+            testing::SmallDisk::mount(path, 64 << 10)
+        });
+        let mut entry = Entry::new(&samples::instance(1), "this boot");
+        entry.is_laid_out = true;
+        fs::create_dir_all(directories.instance(ONE).code()).unwrap();
+
+        let instances = adopt(
+            &directories,
+            BTreeMap::from([(ONE, entry)]),
+            "this boot",
+            &has_code,
+        )
+        .unwrap();
+
+        assert!(instances[&ONE].entry.is_laid_out);
+        assert!(stray.exists() && build.exists());
+    }
+
+    #[test]
+    fn the_records_of_what_could_not_be_ended_stay() {
+        let root = tempfile::tempdir().unwrap();
+        let directories = Directories::new(root.path().to_owned());
+        let runs = [
+            directories.instance(ONE).run(),
+            directories.build(common::id::JobId(2)).run(),
+        ];
+        for run in &runs {
+            fs::create_dir_all(run).unwrap();
+            fs::write(run.join("process.json"), "").unwrap();
+        }
+
+        adopt(&directories, BTreeMap::new(), "this boot", &has_code).unwrap();
+
+        assert!(runs.iter().all(|run| run.join("process.json").exists()));
+    }
+}

@@ -1,0 +1,64 @@
+//! Starts a one-off command beside a running instance, in its sandbox.
+
+use common::assignment::AssignedInstance;
+use common::id::InstanceId;
+use common::instance::{Failure, FailureCode};
+
+use super::{OneOff, Shared};
+use crate::failure::failure;
+use crate::machine::directories::WorkDirectory;
+use crate::process::environment;
+use crate::process::shim::{ProcessRecord, Specification, StoredSpecification};
+use crate::sandbox::Sandbox;
+
+impl Shared {
+    /// Starts the command beside the instance `inputs`. `assigned` is that instance, with the command's own ID.
+    pub(crate) async fn start_beside(
+        &self,
+        inputs: InstanceId,
+        assigned: &AssignedInstance,
+        one_off: OneOff,
+    ) -> Result<ProcessRecord, Failure> {
+        let own = self.directories.instance(assigned.id);
+        let Some(theirs) = Specification::beside(&self.directories.instance(inputs)).await else {
+            return Err(failure(
+                FailureCode::LaunchFailed,
+                format!("instance {inputs} is not running"),
+            ));
+        };
+        let specification = Specification {
+            instance: assigned.id,
+            arguments: one_off.command,
+            secrets: environment::secrets_of(assigned),
+            streams: Some(one_off.streams),
+            log_directory: own.log(),
+            ..theirs
+        };
+        self.runs.launch(specification, own.run()).await
+    }
+}
+
+impl Specification {
+    /// The specification of a running instance, for another process in its sandbox; none if it is not running.
+    pub(crate) async fn beside(instance: &WorkDirectory) -> Option<Self> {
+        let run_directory = instance.run();
+        let read = move || {
+            let theirs = StoredSpecification::read(&run_directory)
+                .ok()?
+                .specification;
+            let process = ProcessRecord::read(&run_directory)
+                .ok()?
+                .filter(|one| one.application.is_alive())?;
+            let sandbox = theirs.sandbox.map(|sandbox| Sandbox {
+                beside: Some(process.application),
+                ..sandbox
+            });
+            Some(Self {
+                lease: None,
+                sandbox,
+                ..theirs
+            })
+        };
+        tokio::task::spawn_blocking(read).await.ok()?
+    }
+}

@@ -1,0 +1,235 @@
+//! Turns the ordinary sandbox of a process into that of its image, and gives it its own network.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use common::application::image::{ImageConfig, ImageSpec, VOLUMES};
+use common::application::{RuntimeSpec, StopSignal};
+use common::assignment::{Subject, service_of_directory};
+use common::id::InstanceId;
+use common::instance::{Failure, FailureCode};
+use common::peers::AssignedNetwork;
+use package::{ImageTree, Limits};
+
+use super::Shared;
+use super::own_network::OwnPorts;
+use crate::failure::failure;
+use crate::instances::keep;
+use crate::instances::network::{HOSTS, NAME_SERVERS, mount_text};
+use crate::machine::directories::WorkDirectory;
+use crate::packages::image::{
+    DEFAULT_PORT, accounts, needs_sandbox, own_port, saved_config, unusable, volumes,
+};
+use crate::sandbox::{ImageRoot, Sandbox, UserRange, VolumeMount};
+
+/// The default variables that describe the node's system, and would be wrong in an image.
+const OF_NODE: [&str; 5] = [
+    "HOME",
+    "LANG",
+    "TMPDIR",
+    "SSL_CERT_FILE",
+    "NODE_EXTRA_CA_CERTS",
+];
+
+/// An instance or a command that may have an image or its own network.
+#[derive(Debug)]
+pub(crate) struct ContainedProcess<'a> {
+    pub(crate) runtime: Option<&'a RuntimeSpec>,
+    pub(crate) network: Option<&'a AssignedNetwork>,
+    pub(crate) subject: &'a Subject,
+    /// The variables that the application sets.
+    pub(crate) env: &'a BTreeMap<String, String>,
+    /// The directories of its services.
+    pub(crate) directories: &'a [String],
+    pub(crate) instance: InstanceId,
+    pub(crate) directory: &'a WorkDirectory,
+    /// Its allocated port.
+    pub(crate) port: Option<u16>,
+}
+
+/// The arguments, working directory and stop signal of an image.
+#[derive(Debug)]
+pub(crate) struct ImageLaunch {
+    pub(crate) arguments: Vec<String>,
+    pub(crate) directory: PathBuf,
+    pub(crate) stop_signal: Option<StopSignal>,
+}
+
+impl Shared {
+    /// Changes the sandbox and the environment of a process. Returns how to start its image, if it has one.
+    pub(crate) async fn contain(
+        &self,
+        process: &ContainedProcess<'_>,
+        sandbox: Option<&mut Sandbox>,
+        environment: &mut BTreeMap<String, String>,
+    ) -> Result<Option<ImageLaunch>, Failure> {
+        let image = process.runtime.and_then(RuntimeSpec::image);
+        if image.is_none() && process.network.is_none() {
+            return Ok(None);
+        }
+        let sandbox = sandbox.ok_or_else(needs_sandbox)?;
+        let own = own_port(process.network, process.directory);
+        let mut ports = OwnPorts {
+            forwarded: process.port.zip(own),
+            all: process.port.and(own).into_iter().collect(),
+        };
+        let mut launch = None;
+        if let Some(image) = image {
+            let failed = |error| unusable(image, &error);
+            let config = saved_config(process.directory).map_err(failed)?;
+            ports.all.extend(config.ports());
+            let home = enter(process, image, &config, sandbox).map_err(failed)?;
+            set_variables(process, &config, home, environment);
+            self.add_volumes(process, image, sandbox).await?;
+            launch = Some(program(image, &config, own.or(process.port)).map_err(failed)?);
+        }
+        if let Some(network) = process.network {
+            self.add_network(sandbox, network, process, &ports)
+                .map_err(|error| {
+                    failure(
+                        FailureCode::LaunchFailed,
+                        format!("could not set up its network: {error}"),
+                    )
+                })?;
+        }
+        Ok(launch)
+    }
+
+    async fn add_volumes(
+        &self,
+        process: &ContainedProcess<'_>,
+        image: &ImageSpec,
+        sandbox: &mut Sandbox,
+    ) -> Result<(), Failure> {
+        if image.volumes.is_empty() {
+            return Ok(());
+        }
+        let application = process.subject.application_id;
+        let name = process
+            .directories
+            .iter()
+            .find(|name| service_of_directory(name) == VOLUMES);
+        let name = name.ok_or_else(|| {
+            failure(
+                FailureCode::Disk,
+                format!("the service `{VOLUMES}` is missing"),
+            )
+        })?;
+        let store = self.directories.data(application).join(name);
+        let (mut all, user) = (image.volumes.clone(), sandbox.process_user());
+        all.sort_by(|a, b| Path::new(&a.path).cmp(Path::new(&b.path)));
+        let mounts = all.iter().map(|one| VolumeMount {
+            store: store.clone(),
+            name: one.name.clone(),
+            inside: (&one.path).into(),
+        });
+        sandbox.image.get_or_insert_default().volumes = mounts.collect();
+        let alone = self.keep_locks.of(application).lock_owned().await;
+        let directory = process.directory.clone();
+        let created = tokio::task::spawn_blocking(move || {
+            let _alone = alone;
+            let tree = ImageTree::open(&directory.tree_or_code(), None, Limits::default())?;
+            all.iter()
+                .try_for_each(|volume| volumes::create(volume, &store, &tree, user))?;
+            keep::note_volumes(
+                &directory,
+                store,
+                all.iter().map(|volume| Path::new(&volume.name)),
+            )
+        });
+        let created = created.await.map_err(io::Error::other).flatten();
+        created.map_err(|error| {
+            failure(
+                FailureCode::Disk,
+                format!("could not create the volumes: {error}"),
+            )
+        })
+    }
+}
+
+impl ContainedProcess<'_> {
+    fn hostname(&self) -> String {
+        let own = self.network.and_then(|network| network.names.first());
+        own.map_or("localhost", String::as_str).to_owned()
+    }
+}
+
+/// Makes the image the root of a sandbox. Returns the home directory of its user.
+fn enter(
+    process: &ContainedProcess<'_>,
+    image: &ImageSpec,
+    config: &ImageConfig,
+    sandbox: &mut Sandbox,
+) -> io::Result<String> {
+    let tree = ImageTree::open(&process.directory.tree_or_code(), None, Limits::default())?;
+    let account = accounts::find(&tree, image, config)?;
+    sandbox.users = Some(UserRange {
+        user: account.user.into(),
+        group: account.group.into(),
+        groups: account.groups.into_iter().map(u32::from).collect(),
+        ..UserRange::of(process.subject.application_id, sandbox.user)
+    });
+    sandbox.image = Some(ImageRoot {
+        hostname: process.hostname(),
+        directory: working_directory(image, config),
+        ..ImageRoot::default()
+    });
+    (sandbox.home, sandbox.kept) = ("/".into(), None);
+    let files = [
+        (
+            NAME_SERVERS,
+            fs::read_to_string(NAME_SERVERS).unwrap_or_default(),
+        ),
+        (HOSTS, "127.0.0.1 localhost\n".to_owned()),
+        ("/etc/hostname", process.hostname() + "\n"),
+    ];
+    let mounts = files
+        .iter()
+        .map(|(inside, text)| mount_text(process.directory, inside, text));
+    sandbox.mounts = mounts.collect::<io::Result<_>>()?;
+    Ok(account.home)
+}
+
+/// Replaces the node's defaults with the image's. The variables of the application and of the platform win.
+fn set_variables(
+    process: &ContainedProcess<'_>,
+    config: &ImageConfig,
+    home: String,
+    environment: &mut BTreeMap<String, String>,
+) {
+    environment
+        .retain(|name, _| !OF_NODE.contains(&name.as_str()) || process.env.contains_key(name));
+    for (name, value) in config.variables() {
+        let is_default = name == "PATH" && !process.env.contains_key(name);
+        if is_default || !environment.contains_key(name) && !name.starts_with("PM_") {
+            environment.insert(name.to_owned(), value.to_owned());
+        }
+    }
+    for (name, value) in [("HOME", home), ("HOSTNAME", process.hostname())] {
+        environment.entry(name.to_owned()).or_insert(value);
+    }
+}
+
+fn working_directory(image: &ImageSpec, config: &ImageConfig) -> PathBuf {
+    Path::new("/").join(
+        image
+            .directory
+            .as_deref()
+            .unwrap_or_else(|| config.directory()),
+    )
+}
+
+fn program(image: &ImageSpec, config: &ImageConfig, port: Option<u16>) -> io::Result<ImageLaunch> {
+    let words = |command: &String| match command.as_str() {
+        "" => Ok(Vec::new()),
+        command => common::launch::arguments(command, port.or(Some(DEFAULT_PORT)))
+            .map_err(io::Error::other),
+    };
+    let entrypoint = image.entrypoint.as_ref().map(words).transpose()?;
+    Ok(ImageLaunch {
+        arguments: config.arguments(entrypoint, image.command.as_ref().map(words).transpose()?),
+        directory: working_directory(image, config),
+        stop_signal: config.stop_signal(),
+    })
+}

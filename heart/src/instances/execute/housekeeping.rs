@@ -1,0 +1,197 @@
+//! Background work on the disk: flushing directories, and removing packages, logs and files that nothing needs.
+
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use common::assignment::{Assignment, REPLACED_FILES};
+use common::digest::Digest;
+use common::id::{ApplicationId, InstanceId};
+use host::remove_if_present;
+
+use super::Executor;
+use crate::instances::local::Event;
+use crate::packages::fetch::Packages;
+
+impl Executor {
+    /// Removes the logs and files of deleted applications and services, trees without instances, and packages that
+    /// are not in `needed`. Then makes sure that the directories of `instances` are on disk.
+    pub(crate) fn begin_housekeeping(
+        &self,
+        instances: Vec<InstanceId>,
+        needed: BTreeSet<Digest>,
+        assignment: &Assignment,
+    ) {
+        let executor = self.clone();
+        let deleted = assignment.deleted_applications.clone();
+        let directories = deleted_directories(assignment);
+        let orphans = self.packages.note_owners(assignment);
+        self.spawn(async move {
+            let packages = Arc::clone(&executor.packages);
+            let shared = executor.clone();
+            let is_due = !instances.is_empty();
+            let kept_logs = executor.directories.kept_logs();
+            let done = tokio::task::spawn_blocking(move || {
+                if let Err(error) = kept_logs.tidy(&deleted) {
+                    tracing::warn!(%error, "could not remove the logs of a deleted application");
+                }
+                for application in &deleted {
+                    let directories = &shared.directories;
+                    for files in [directories.data(*application), directories.cache(*application)] {
+                        if let Err(error) = remove_if_present(&files) {
+                            tracing::warn!(%application, %error, "could not remove the files of a deleted application");
+                        }
+                    }
+                }
+                for (application, name) in &directories {
+                    let all = shared.directories.data(*application);
+                    for files in [all.join(name), all.join(REPLACED_FILES).join(name)] {
+                        if let Err(error) = remove_if_present(&files) {
+                            tracing::warn!(%application, name, %error, "could not remove the files of a deleted service");
+                        }
+                    }
+                }
+                if let Err(error) = shared.trees.sweep() {
+                    tracing::warn!(%error, "could not remove the files of releases without instances");
+                }
+                shared.planner.sweep();
+                if let Err(error) = crate::machine::disk_reserve::fill(shared.directories.root()) {
+                    tracing::debug!(%error, "could not set disk space aside for one-off commands");
+                }
+                keep_packages(&packages, &needed, &orphans, is_due)
+            });
+            let outcome = done
+                .await
+                .unwrap_or_else(|error| Err(io::Error::other(error)));
+            let synced = match outcome {
+                Ok(true) => instances,
+                Ok(false) => Vec::new(),
+                Err(error) => {
+                    tracing::warn!(%error, "could not flush the instances' files to disk");
+                    Vec::new()
+                }
+            };
+            executor.tell(Event::Synced { instances: synced }).await;
+        });
+    }
+}
+
+/// The directories of deleted services, except those that are in use, and names that would lead to another directory.
+fn deleted_directories(assignment: &Assignment) -> Vec<(ApplicationId, String)> {
+    let instances = assignment.instances.iter();
+    let instances = instances.map(|one| (one.subject.application_id, &one.directories));
+    let builds = assignment.builds.iter();
+    let builds = builds.map(|one| (one.subject.application_id, &one.directories));
+    let used: Vec<(ApplicationId, &Vec<String>)> = instances.chain(builds).collect();
+    let is_used = |application: ApplicationId, name: &String| {
+        let mut used = used.iter();
+        used.any(|(user, names)| *user == application && names.contains(name))
+    };
+    let is_name = |name: &str| Path::new(name).file_name() == Some(OsStr::new(name));
+    let deleted = assignment.deleted_directories.iter();
+    deleted
+        .filter(|(application, name)| is_name(name) && !is_used(*application, name))
+        .cloned()
+        .collect()
+}
+
+/// Evicts packages, then flushes the disk if that `is_due`, even if a package could not be removed. True if everything
+/// is on disk.
+fn keep_packages(
+    packages: &Packages,
+    needed: &BTreeSet<Digest>,
+    orphans: &[Digest],
+    is_due: bool,
+) -> io::Result<bool> {
+    if let Err(error) = packages.evict(needed, orphans) {
+        tracing::warn!(%error, "could not remove unused packages");
+    }
+    if is_due { packages.sync() } else { Ok(true) }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+
+    use super::*;
+
+    use pacemaker_client::Client;
+    use tokio_util::sync::CancellationToken;
+
+    use crate::crash_point::Crash;
+    use crate::machine::directories::Directories;
+    use crate::packages::fetch::PackageMetadata;
+    use crate::samples;
+    use package::Summary;
+
+    #[test]
+    fn packages_are_synced_although_none_can_be_evicted() {
+        let place = tempfile::tempdir().unwrap();
+        let directories = Directories::new(place.path().to_owned());
+        let directory = unpacked(&directories);
+        let packages = packages(&directories, "boot");
+        // Without this directory, eviction fails.
+        assert!(!directories.partial_packages().exists());
+        assert!(packages.evict(&BTreeSet::new(), &[]).is_err());
+
+        assert!(keep_packages(&packages, &BTreeSet::new(), &[], true).unwrap());
+
+        assert!(PackageMetadata::read(&directory).unwrap().is_synced);
+    }
+
+    #[test]
+    fn nothing_counts_as_on_disk_until_the_next_boot_once_the_disk_has_not_taken_something() {
+        let place = tempfile::tempdir().unwrap();
+        let directories = Directories::new(place.path().to_owned());
+        let directory = unpacked(&directories);
+
+        packages(&directories, "boot").note_unflushed();
+
+        // A heart that restarts in this boot must know it too.
+        assert!(!packages(&directories, "boot").sync().unwrap());
+        assert!(!PackageMetadata::read(&directory).unwrap().is_synced);
+        assert!(packages(&directories, "next boot").sync().unwrap());
+    }
+
+    #[test]
+    fn directories_of_deleted_services_go_unless_they_are_in_use() {
+        let mut instance = samples::instance(1);
+        instance.directories = vec!["files@1".to_owned()];
+        let (user, other) = (instance.subject.application_id, ApplicationId(9));
+        let mut assignment = samples::assignment(vec![instance]);
+        let deleted = |application, name: &str| (application, name.to_owned());
+        assignment.deleted_directories = vec![
+            deleted(user, "files"),
+            deleted(user, "files@1"),
+            deleted(other, "files@1"),
+            deleted(other, ".."),
+            deleted(other, "."),
+            deleted(other, "a/b"),
+        ];
+
+        let gone = deleted_directories(&assignment);
+
+        assert_eq!(gone, [deleted(user, "files"), deleted(other, "files@1")]);
+    }
+
+    /// The directory of a newly unpacked package.
+    fn unpacked(directories: &Directories) -> PathBuf {
+        let directory = directories.package(&samples::package("content").digest);
+        std::fs::create_dir_all(&directory).unwrap();
+        let about = PackageMetadata::new(&Summary::default(), "boot".to_owned());
+        about.write(&directory).unwrap();
+        directory
+    }
+
+    fn packages(directories: &Directories, boot_id: &str) -> Arc<Packages> {
+        Packages::new(
+            directories.clone(),
+            Client::new(&["http://127.0.0.1:1".to_owned()], "token").unwrap(),
+            Crash(None),
+            boot_id.to_owned(),
+            CancellationToken::new(),
+        )
+    }
+}

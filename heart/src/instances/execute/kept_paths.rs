@@ -1,0 +1,193 @@
+//! Runs the steps that prepare kept paths, before a process starts. `keep` has the overview.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use common::application::keep::{AssignedKeep, KeptPath};
+use common::application::{Limits, ShellScript, keep};
+use common::assignment::{Subject, service_of_directory};
+use common::id::InstanceId;
+use common::instance::{Failure, FailureCode};
+use common::manifest::service::DIRECTORIES;
+use common::time::Span;
+use tokio_util::sync::CancellationToken;
+
+use super::Shared;
+use crate::failure::failure;
+use crate::instances::keep::record::{KeepRecord, save_replaced_of_all};
+use crate::instances::keep::{blocking, disk};
+use crate::instances::sandbox_planner::SandboxInputs;
+use crate::machine::directories::WorkDirectory;
+use crate::process::environment::ProcessPaths;
+use crate::process::runs;
+use crate::process::script::Scripts;
+use crate::process::shim::{LogLimits, ProcessRecord, Secrets};
+use crate::sandbox::{DataDirectories, KeptMounts, Priority};
+
+/// The time limit of one step: enough to copy a hundred gigabytes.
+const STEP_LIMIT: Span = Span::seconds(3600);
+
+/// A process with kept paths that is about to start.
+#[derive(Debug)]
+pub(crate) struct Keeping<'a> {
+    pub(crate) heart: &'a Shared,
+    pub(crate) keep: &'a AssignedKeep,
+    pub(crate) subject: &'a Subject,
+    /// The path at which it sees its package; none without a sandbox.
+    pub(crate) home: Option<&'a str>,
+    /// The directory of its instance or build.
+    pub(crate) directory: &'a WorkDirectory,
+    /// Its instance; 0 for a build.
+    pub(crate) instance: InstanceId,
+    pub(crate) log_limits: LogLimits,
+    /// A name that no other run of this heart has.
+    pub(crate) run: String,
+    pub(crate) cancelled: &'a CancellationToken,
+}
+
+impl Keeping<'_> {
+    /// Prepares the paths, and returns the mounts for the sandbox. The directory that stores them exists.
+    pub(crate) async fn prepare(&self) -> Result<KeptMounts, Failure> {
+        let lock = self.heart.keep_locks.of(self.subject.application_id);
+        let _alone = self.unless_cancelled(lock.lock()).await?;
+        let store = self.data().join(&self.keep.directory);
+        let (instances, saved) = (self.heart.directories.instances(), store.clone());
+        blocking(move || save_replaced_of_all(&instances, &saved)).await?;
+        self.carry_over().await?;
+        let how = if self.home.is_some() { "mount" } else { "link" };
+        let arguments = [how.to_owned()].into_iter().chain(words(&self.keep.paths));
+        self.step("place", self.directory, arguments.collect())
+            .await?;
+        let (directory, paths) = (self.directory.clone(), self.keep.paths.clone());
+        blocking(move || KeepRecord::note_placed(&directory, store, paths)).await
+    }
+
+    /// Copies what instances wrote before the paths were kept, once they have stopped. Their own files stay.
+    async fn carry_over(&self) -> Result<(), Failure> {
+        let mut done = Vec::new();
+        for id in &self.keep.writers {
+            let writer = self.heart.directories.instance(*id);
+            let record = KeepRecord::read(&writer).map_err(|error| disk(&error))?;
+            let paths = self.keep.carried.iter();
+            let paths = paths.filter(|path| !path.is_in(&record.paths));
+            let paths: Vec<KeptPath> = paths.cloned().collect();
+            let has_layer = self.home.is_some() && self.heart.planner.has_layers();
+            if paths.is_empty() || !(writer.code().is_dir() || has_layer && writer.layer().is_dir())
+            {
+                continue;
+            }
+            if let Some(process) = ProcessRecord::read(&writer.run()).map_err(|one| disk(&one))? {
+                self.unless_cancelled(runs::wait(&process.shim)).await?;
+            }
+            let step = if done.is_empty() { "first" } else { "collect" };
+            self.step(step, &writer, words(&paths).collect()).await?;
+            done.push((writer, paths));
+        }
+        if done.is_empty() {
+            return Ok(());
+        }
+        self.step("store", self.directory, Vec::new()).await?;
+        tracing::info!(application = %self.subject.application_id, "carried written files over to the kept paths");
+        blocking(move || {
+            let mut done = done.into_iter();
+            done.try_for_each(|(writer, paths)| KeepRecord::note_carried(&writer, paths))
+        })
+        .await
+    }
+
+    /// Runs a step of the script with the files of an instance or build.
+    async fn step(
+        &self,
+        step: &str,
+        files: &WorkDirectory,
+        arguments: Vec<String>,
+    ) -> Result<(), Failure> {
+        let (planner, name) = (&self.heart.planner, &self.keep.directory);
+        let user = self.heart.owner(self.home, self.subject)?;
+        let names = planner
+            .make_writable(files, user)
+            .and_then(|()| self.directory_names())
+            .map_err(|error| disk(&error))?;
+        let data = DataDirectories {
+            directory: self.data(),
+            names: &names,
+        };
+        let sandbox = self.home.map(|home| {
+            planner.plan(SandboxInputs {
+                application: self.subject.application_id,
+                home,
+                directory: files,
+                run: format!("{}.keep", self.run),
+                limits: Limits::default(),
+                priority: Priority::Serving,
+                mounts: data.mounts().collect(),
+            })
+        });
+        let store = match self.home {
+            Some(_) => Path::new(DIRECTORIES).join(keep::SERVICE),
+            None => self.data().join(name),
+        };
+        let first = [step, &store.to_string_lossy(), keep::STAGE].map(str::to_owned);
+        let scripts = Scripts {
+            scripts: &[ShellScript {
+                commands: vec![include_str!("../keep/keep.sh").to_owned()],
+            }],
+            arguments: first.into_iter().chain(arguments).collect(),
+            instance: self.instance,
+            run_directory: self.directory.keep_run(),
+            directory: ProcessPaths::of(self.home, files).home,
+            environment: BTreeMap::from([("PATH".to_owned(), "/usr/bin:/bin".to_owned())]),
+            secrets: Secrets::default(),
+            log_directory: self.directory.log(),
+            log_limits: self.log_limits,
+            limit: STEP_LIMIT,
+            code: FailureCode::Disk,
+            lease: None,
+            sandbox: sandbox.transpose()?,
+        };
+        let outcome = scripts.run(&self.heart.runs, self.cancelled).await;
+        outcome.map_err(|failure| {
+            // A one-off command shows only the message.
+            let why = failure
+                .output_tail
+                .lines()
+                .next()
+                .unwrap_or(&failure.message);
+            let message = format!("could not prepare the kept paths: {why}");
+            Failure { message, ..failure }
+        })
+    }
+
+    /// All directories of the application, because a path may have been a link into one that this version lacks.
+    fn directory_names(&self) -> io::Result<Vec<String>> {
+        let mut names = vec![self.keep.directory.clone()];
+        for entry in fs::read_dir(self.data())? {
+            let name = entry?.file_name().to_string_lossy().into_owned();
+            if !["", keep::SERVICE, common::application::image::VOLUMES]
+                .contains(&service_of_directory(&name))
+            {
+                names.push(name);
+            }
+        }
+        names.sort();
+        Ok(names)
+    }
+
+    fn data(&self) -> PathBuf {
+        self.heart.directories.data(self.subject.application_id)
+    }
+
+    async fn unless_cancelled<T>(&self, work: impl Future<Output = T>) -> Result<T, Failure> {
+        let outcome = self.cancelled.run_until_cancelled(work).await;
+        outcome.ok_or_else(|| failure(FailureCode::Aborted, "the start was canceled"))
+    }
+}
+
+/// The paths as arguments of the script: those that are created as directories end with a slash.
+fn words(paths: &[KeptPath]) -> impl Iterator<Item = String> {
+    paths.iter().map(|path| {
+        let slash = if path.is_directory() { "/" } else { "" };
+        format!("{}{slash}", path.path().display())
+    })
+}

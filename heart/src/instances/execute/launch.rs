@@ -1,0 +1,517 @@
+//! Starts an instance: the startup commands if they are due, then the process.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+use common::application::image::VOLUMES;
+use common::application::{Program, StopSignal};
+use common::assignment::{AssignedInstance, service_of_directory};
+use common::id::ApplicationId;
+use common::instance::{Failure, FailureCode};
+use tokio_util::sync::CancellationToken;
+
+use super::container::ContainedProcess;
+use super::kept_paths::Keeping;
+use super::supervise::{Stage, Supervision};
+use super::{Executor, Shared};
+use crate::builds::cache::Cache;
+use crate::crash_point::CrashPoint;
+use crate::failure::{failure, failure_of};
+use crate::instances::local::journal::Written;
+use crate::instances::local::{Event, FENCE_GRACE};
+use crate::instances::sandbox_planner::SandboxInputs;
+use crate::instances::{keep, shared_directories};
+use crate::machine::directories::WorkDirectory;
+use crate::packages::image::own_port;
+use crate::process::ending;
+use crate::process::environment::{self, ProcessPaths};
+use crate::process::script::{STARTUP_LIMIT, Scripts};
+use crate::process::shim::{Lease, ProcessRecord, Secrets, Specification, Streams};
+use crate::runtimes::{NodeRuntime, Start};
+use crate::sandbox::{DataDirectories, KeptMounts, Mount, PM, Priority, Sandbox, UserRange};
+
+/// One start of an instance.
+#[derive(Debug)]
+pub(crate) struct Launch {
+    /// The instance to start.
+    pub(crate) assigned: AssignedInstance,
+    /// Its port, unless it is standalone.
+    pub(crate) port: Option<u16>,
+    /// The number of this run of the instance.
+    pub(crate) run: u64,
+    /// True if the startup commands are due.
+    pub(crate) needs_startup: bool,
+    /// True for a restart: the instance has served since it was last told to run.
+    pub(crate) has_served: bool,
+    /// Resolves once a newly allocated port is in the journal on disk.
+    pub(crate) journaled: Option<Written>,
+    /// Cancels the start, unless the process already exists.
+    pub(crate) cancelled: CancellationToken,
+    /// The command to run instead of the application.
+    pub(crate) one_off: Option<OneOff>,
+}
+
+/// A one-off command, whose caller waits for it.
+#[derive(Clone, Debug)]
+pub(crate) struct OneOff {
+    /// The program and its arguments.
+    pub(crate) command: Vec<String>,
+    /// Its input and output.
+    pub(crate) streams: Streams,
+    /// True if the command consists of arguments for `pm`.
+    pub(crate) is_delegated: bool,
+}
+
+impl OneOff {
+    /// True for the client of a service: `pm service client …`.
+    fn is_client(&self) -> bool {
+        let words = self.command.get(usize::from(!self.is_delegated)..);
+        words.is_some_and(|words| words.starts_with(&["service".to_owned(), "client".to_owned()]))
+    }
+}
+
+impl Launch {
+    /// True if this runs `pm` itself, as a task that the leader delegated.
+    fn is_delegated(&self) -> bool {
+        self.one_off.as_ref().is_some_and(|one| one.is_delegated)
+    }
+
+    /// True if this runs the client of a service.
+    fn is_client(&self) -> bool {
+        self.one_off.as_ref().is_some_and(OneOff::is_client)
+    }
+
+    /// The directory below the package in which the process starts. `pm` itself always starts at the top.
+    fn directory(&self) -> Option<&str> {
+        let is_own = match &self.one_off {
+            Some(one_off) => !one_off.is_delegated && !one_off.is_client(),
+            None => matches!(self.assigned.runtime.program, Program::Command { .. }),
+        };
+        self.assigned.directory.as_deref().filter(|_| is_own)
+    }
+
+    const fn priority(&self) -> Priority {
+        match self.one_off {
+            Some(_) => Priority::Background,
+            None => Priority::Serving,
+        }
+    }
+
+    /// The mounts of the application's directories on shared storage.
+    fn shared_mounts(&self) -> impl Iterator<Item = Mount> {
+        let directories = &self.assigned.shared_directories;
+        let of_client = shared_directories::client_mounts(directories).filter(|_| self.is_client());
+        shared_directories::mounts(directories).chain(of_client)
+    }
+
+    /// Creates the application's directories. Returns the mount that only the client of a service sees.
+    fn make_data(
+        &self,
+        data: &DataDirectories<'_>,
+        user: Option<u32>,
+    ) -> io::Result<Option<Mount>> {
+        data.make(user)?;
+        let has_files = self.is_client() && !data.names.is_empty();
+        has_files.then(|| data.mount_for_client(user)).transpose()
+    }
+}
+
+impl Executor {
+    /// Starts an instance, and supervises its process until it has ended.
+    pub(crate) fn launch(&self, launch: Launch) {
+        let executor = self.clone();
+        self.spawn(async move {
+            let instance = launch.assigned.id;
+            let run = launch.run;
+            let check = executor.start_check(&launch.assigned, launch.port);
+            let (port, has_served) = (launch.port, launch.has_served);
+            let outcome = executor.start(launch).await;
+            if let Err(failure) = &outcome
+                && failure.code != FailureCode::Aborted
+            {
+                tracing::warn!(%instance, reason = %failure.message, "could not start an instance");
+                let directory = executor.directories.instance(instance);
+                let message = failure.message.clone();
+                let note = move || ending::note_failed_start(&directory, &message);
+                drop(tokio::task::spawn_blocking(note).await);
+                executor.check_written(instance).await;
+            }
+            let started = outcome.as_ref().ok().cloned();
+            executor.tell(Event::Launched { instance, outcome }).await;
+            if let Some(process) = started {
+                let supervision = Supervision {
+                    instance,
+                    run,
+                    process,
+                    port,
+                    check: Some(check),
+                    stage: Stage::Starting { has_served },
+                };
+                supervision.watch(&executor).await;
+            }
+        });
+    }
+}
+
+/// What the process of an instance and its startup commands need.
+struct PreparedLaunch {
+    directory: WorkDirectory,
+    places: ProcessPaths,
+    environment: BTreeMap<String, String>,
+    secrets: Secrets,
+    arguments: Vec<String>,
+    sandbox: Option<Sandbox>,
+    lease: Option<Lease>,
+    stop_signal: StopSignal,
+}
+
+impl Shared {
+    /// Starts the process of an instance that is laid out.
+    pub(crate) async fn start(&self, launch: Launch) -> Result<ProcessRecord, Failure> {
+        let assigned = &launch.assigned;
+        let user = self.owner(assigned.home.as_deref(), &assigned.subject)?;
+        shared_directories::check(&assigned.shared_directories, user).await?;
+        if let Some(network) = assigned.network.as_ref().filter(|network| {
+            !network.after.is_empty() && launch.one_off.is_none() && !launch.has_served
+        }) {
+            self.wait_for_peers(assigned.id, network, &launch.cancelled)
+                .await?;
+        }
+        let below = launch.directory().map(str::to_owned);
+        let mut prepared = self.prepare(&launch)?;
+        self.add_container(&launch, &mut prepared).await?;
+        if launch.one_off.is_none() {
+            crate::output::instance_logs::describe(&self.directories, assigned);
+        }
+        let kept = self.prepare_kept(&launch, &prepared.directory).await?;
+        if let Some(sandbox) = &mut prepared.sandbox {
+            sandbox.kept = kept;
+        }
+        if launch.needs_startup && !assigned.startup.is_empty() {
+            let scripts = prepared.startup(assigned);
+            scripts.run(&self.runs, &launch.cancelled).await?;
+            self.crash.at(CrashPoint::AfterStartup);
+        }
+        if let Some(journaled) = launch.journaled {
+            // While the disk is full, the journal cannot be written.
+            tokio::select! {
+                written = journaled => {
+                    written.map_err(|error| failure_of(FailureCode::Disk, &error))?;
+                }
+                () = launch.cancelled.cancelled() => return Err(given_up()),
+            }
+        }
+        let permit = self.spawns.acquire().await;
+        let _permit = permit.expect("the semaphore is never closed");
+        if launch.cancelled.is_cancelled() {
+            return Err(given_up());
+        }
+        let begin = std::time::Instant::now();
+        let run_directory = prepared.directory.run();
+        let mut specification = prepared.process(assigned);
+        specification.directory.extend(below);
+        let image = assigned
+            .runtime
+            .image()
+            .filter(|_| launch.one_off.is_none());
+        if let Some((image, root)) = image.zip(
+            specification
+                .sandbox
+                .as_mut()
+                .and_then(|one| one.image.as_mut()),
+        ) {
+            root.is_init = !image.has_init;
+        }
+        specification.streams = launch.one_off.map(|one_off| one_off.streams);
+        let process = self.runs.launch(specification, run_directory).await?;
+        self.metrics.note_spawn(begin.elapsed());
+        Ok(process)
+    }
+
+    fn prepare(&self, launch: &Launch) -> Result<PreparedLaunch, Failure> {
+        let assigned = &launch.assigned;
+        let directory = self.directories.instance(assigned.id);
+        let home = self.planner.home(assigned.home.as_deref());
+        let places = ProcessPaths::of(home, &directory);
+        let port = launch
+            .port
+            .map(|allocated| own_port(assigned.network.as_ref(), &directory).unwrap_or(allocated));
+        let mut environment = environment::of_instance(assigned, port, &self.node_tags, &places);
+        let runtime = NodeRuntime::of(&assigned.runtime)?;
+        let arguments = self.arguments(launch, &runtime, port)?;
+        runtime.add_to(&mut environment, &directory, home.is_some())?;
+        let user = self.owner(home, &assigned.subject)?;
+        let data = DataDirectories {
+            directory: self.directories.data(assigned.subject.application_id),
+            names: &assigned.directories,
+        };
+        let all_files = self
+            .planner
+            .make_writable(&directory, user)
+            .and_then(|()| launch.make_data(&data, user))
+            .map_err(|error| {
+                let text = format!("could not create the instance's directories: {error}");
+                failure(FailureCode::Disk, text)
+            })?;
+        if home.is_none() {
+            data.show_as_it_is(&mut environment);
+            shared_directories::show_as_they_are(&assigned.shared_directories, &mut environment);
+        }
+        let cache = self.cache_of_task(launch, user)?;
+        if let Some(cache) = &cache {
+            cache.show(&mut environment, home.is_some());
+        }
+        let others = cache
+            .iter()
+            .map(Cache::mounts)
+            .chain(launch.shared_mounts());
+        let mut limits = self.planner.limits(assigned.limits);
+        // A backup copies databases to `/tmp`.
+        limits.disk = limits.disk.filter(|_| !launch.is_client());
+        let sandbox = home.map(|home| {
+            self.planner.plan(SandboxInputs {
+                application: assigned.subject.application_id,
+                home,
+                directory: &directory,
+                run: format!("{}.{}", assigned.id, launch.run),
+                limits,
+                priority: launch.priority(),
+                mounts: data.mounts().chain(all_files).chain(others).collect(),
+            })
+        });
+        let sandbox = sandbox.transpose()?;
+        Ok(PreparedLaunch {
+            directory,
+            places,
+            secrets: Secrets::part(&mut environment, &assigned.secrets),
+            environment,
+            arguments,
+            sandbox,
+            lease: self.lease_of(assigned),
+            stop_signal: assigned.stop.signal,
+        })
+    }
+
+    /// Adds the image and the own network of a process, if it has them.
+    async fn add_container(
+        &self,
+        launch: &Launch,
+        prepared: &mut PreparedLaunch,
+    ) -> Result<(), Failure> {
+        let assigned = &launch.assigned;
+        if launch.is_client() {
+            // The files of volumes belong to many users, which backups must read and restore.
+            let has_volumes = assigned
+                .directories
+                .iter()
+                .any(|name| service_of_directory(name) == VOLUMES);
+            if let Some(sandbox) = prepared
+                .sandbox
+                .as_mut()
+                .filter(|sandbox| has_volumes && sandbox.user.is_some())
+            {
+                sandbox.users = Some(UserRange::of(assigned.subject.application_id, sandbox.user));
+            }
+        }
+        let process = ContainedProcess {
+            runtime: Some(&assigned.runtime),
+            network: assigned.network.as_ref(),
+            subject: &assigned.subject,
+            env: &assigned.env,
+            directories: &assigned.directories,
+            instance: assigned.id,
+            directory: &prepared.directory,
+            port: launch.port,
+        };
+        let Some(image) = self
+            .contain(
+                &process,
+                prepared.sandbox.as_mut(),
+                &mut prepared.environment,
+            )
+            .await?
+        else {
+            return Ok(());
+        };
+        prepared
+            .environment
+            .retain(|name, _| name == "PATH" || !assigned.secrets.contains(name));
+        prepared.places.home = image.directory;
+        if launch.one_off.is_none() {
+            prepared.arguments = image.arguments;
+        }
+        if prepared.stop_signal == StopSignal::Term {
+            prepared.stop_signal = image.stop_signal.unwrap_or(StopSignal::Term);
+        }
+        Ok(())
+    }
+
+    /// The program to start, and its arguments.
+    fn arguments(
+        &self,
+        launch: &Launch,
+        runtime: &NodeRuntime,
+        port: Option<u16>,
+    ) -> Result<Vec<String>, Failure> {
+        let assigned = &launch.assigned;
+        let directory = self.directories.instance(assigned.id);
+        let pm = match self.planner.home(assigned.home.as_deref()) {
+            Some(_) => Path::new(PM),
+            None => &self.shim_program,
+        };
+        match &launch.one_off {
+            Some(OneOff { command, .. }) => {
+                let program = launch
+                    .is_delegated()
+                    .then(|| pm.to_string_lossy().into_owned());
+                Ok(program.into_iter().chain(command.iter().cloned()).collect())
+            }
+            None if pm != Path::new(PM)
+                && assigned
+                    .static_files
+                    .values()
+                    .any(|path| path.starts_with('/')) =>
+            {
+                Err(failure(
+                    FailureCode::Unsupported,
+                    "this node has no sandboxes, so `static` cannot name the directory of a service",
+                ))
+            }
+            None if !assigned.static_files.is_empty() => {
+                Ok(static_site::mount_arguments(pm, &assigned.static_files))
+            }
+            None => runtime.arguments(&Start {
+                assigned,
+                port,
+                code: directory.tree_or_code(),
+                pm,
+                is_local: self.address.borrow().is_loopback(),
+            }),
+        }
+    }
+
+    /// Prepares the kept paths, if there are any. The client of a service uses only the directory that stores them.
+    async fn prepare_kept(
+        &self,
+        launch: &Launch,
+        directory: &WorkDirectory,
+    ) -> Result<Option<KeptMounts>, Failure> {
+        let assigned = &launch.assigned;
+        let Some(keep) = assigned
+            .keep
+            .as_ref()
+            .filter(|_| assigned.runtime.image().is_none())
+        else {
+            return Ok(None);
+        };
+        if launch.is_delegated() || launch.one_off.as_ref().is_some_and(OneOff::is_client) {
+            let data = self.directories.data(assigned.subject.application_id);
+            let (instances, store) = (self.directories.instances(), data.join(&keep.directory));
+            keep::blocking(move || keep::save_replaced_of_all(&instances, &store)).await?;
+            return Ok(None);
+        }
+        let keeping = Keeping {
+            heart: self,
+            keep,
+            subject: &assigned.subject,
+            home: self.planner.home(assigned.home.as_deref()),
+            directory,
+            instance: assigned.id,
+            log_limits: assigned.logs.unwrap_or_default().into(),
+            run: format!("{}.{}", assigned.id, launch.run),
+            cancelled: &launch.cancelled,
+        };
+        keeping.prepare().await.map(Some)
+    }
+
+    /// The cache that delegated tasks of an application share; none without an application.
+    fn cache_of_task(&self, launch: &Launch, user: Option<u32>) -> Result<Option<Cache>, Failure> {
+        let application = launch.assigned.subject.application_id;
+        let has_cache = launch.is_delegated() && application != ApplicationId(0);
+        let cache = has_cache.then(|| self.cache(application, user));
+        cache.transpose()
+    }
+
+    /// The lease that an exclusive instance needs to run, if another node could start it.
+    fn lease_of(&self, assigned: &AssignedInstance) -> Option<Lease> {
+        let is_fenced = self.fence_exclusive && assigned.exclusive;
+        is_fenced.then(|| Lease {
+            file: self.directories.lease(),
+            grace: assigned.stop.grace.min(FENCE_GRACE),
+        })
+    }
+}
+
+impl PreparedLaunch {
+    fn startup<'a>(&self, assigned: &'a AssignedInstance) -> Scripts<'a> {
+        Scripts {
+            scripts: &assigned.startup,
+            arguments: Vec::new(),
+            instance: assigned.id,
+            run_directory: self.directory.startup(),
+            directory: self.places.home.clone(),
+            environment: self.environment.clone(),
+            secrets: self.secrets.clone(),
+            log_directory: self.directory.log(),
+            log_limits: assigned.logs.unwrap_or_default().into(),
+            limit: STARTUP_LIMIT,
+            code: FailureCode::StartupFailed,
+            lease: self.lease.clone(),
+            sandbox: self.sandbox.clone(),
+        }
+    }
+
+    fn process(self, assigned: &AssignedInstance) -> Specification {
+        Specification {
+            instance: assigned.id,
+            arguments: self.arguments,
+            environment: self.environment,
+            secrets: self.secrets,
+            streams: None,
+            directory: self.places.home,
+            stop_signal: self.stop_signal,
+            grace: assigned.stop.grace,
+            log_directory: self.directory.log(),
+            log_limits: assigned.logs.unwrap_or_default().into(),
+            lease: self.lease,
+            sandbox: self.sandbox,
+        }
+    }
+}
+
+fn given_up() -> Failure {
+    failure(FailureCode::Aborted, "the start was canceled")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    use std::time::Duration;
+
+    use crate::samples;
+
+    #[tokio::test]
+    async fn a_start_that_waits_for_the_journal_can_be_given_up() {
+        let place = tempfile::tempdir().unwrap();
+        let (executor, _events) = samples::executor(place.path());
+        // The disk is full, so the journal is never written.
+        let (_unwritten, journaled) = tokio::sync::oneshot::channel();
+        let launch = Launch {
+            one_off: None,
+            assigned: samples::instance(1),
+            port: Some(20_000),
+            run: 1,
+            needs_startup: false,
+            has_served: false,
+            journaled: Some(journaled),
+            cancelled: CancellationToken::new(),
+        };
+        launch.cancelled.cancel();
+
+        let given_up = tokio::time::timeout(Duration::from_secs(10), executor.start(launch)).await;
+
+        assert_eq!(given_up.unwrap().unwrap_err().code, FailureCode::Aborted);
+    }
+}

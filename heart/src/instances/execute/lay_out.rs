@@ -1,0 +1,151 @@
+//! Lays out an instance's directory: the shared tree of its version with its own layer, or a copy.
+
+use std::io;
+use std::path::Path;
+
+use common::assignment::AssignedInstance;
+use common::instance::{Failure, FailureCode};
+use host::remove_if_present;
+use tokio_util::sync::CancellationToken;
+
+use super::Executor;
+use crate::crash_point::CrashPoint;
+use crate::failure::{failure, failure_of};
+use crate::instances::local::Event;
+use crate::machine::directories::WorkDirectory;
+use crate::packages::fetch::Lease;
+
+impl Executor {
+    /// Fetches the package if it is not on this node, and lays out the instance.
+    pub(crate) fn lay_out(&self, assigned: AssignedInstance, cancelled: CancellationToken) {
+        let executor = self.clone();
+        self.spawn(async move {
+            let outcome = executor.make_directory(&assigned, &cancelled).await;
+            if let Err(failure) = &outcome
+                && failure.code != FailureCode::Aborted
+            {
+                let reason = &failure.message;
+                tracing::warn!(instance = %assigned.id, %reason, "could not lay out an instance");
+            }
+            executor
+                .tell(Event::LaidOut {
+                    instance: assigned.id,
+                    outcome,
+                })
+                .await;
+        });
+    }
+
+    /// Creates the directory of an instance that has no package.
+    pub(crate) async fn make_empty_directory(
+        &self,
+        assigned: &AssignedInstance,
+    ) -> Result<(), Failure> {
+        let code = self.directories.instance(assigned.id).code();
+        tokio::task::spawn_blocking(move || std::fs::create_dir_all(code).map_err(disk))
+            .await
+            .map_err(|error| failure_of(FailureCode::Disk, &error))?
+    }
+
+    pub(crate) async fn make_directory(
+        &self,
+        assigned: &AssignedInstance,
+        cancelled: &CancellationToken,
+    ) -> Result<(), Failure> {
+        if assigned.package.is_nothing() {
+            return self.make_empty_directory(assigned).await;
+        }
+        let lease = self.packages.ensure(&assigned.package, cancelled).await?;
+        let permit = self.copies.acquire().await;
+        let _permit = permit.expect("the semaphore is never closed");
+        if cancelled.is_cancelled() {
+            return Err(failure(
+                FailureCode::Aborted,
+                "the instance was not laid out: canceled",
+            ));
+        }
+        let owner = self.owner(assigned.home.as_deref(), &assigned.subject)?;
+        let work = LayoutTask {
+            executor: self.clone(),
+            assigned: assigned.clone(),
+            directory: self.directories.instance(assigned.id),
+            lease,
+            owner,
+        };
+        tokio::task::spawn_blocking(move || work.carry_out())
+            .await
+            .map_err(|error| failure_of(FailureCode::Disk, &error))?
+    }
+}
+
+/// The work of laying out one instance; blocks.
+struct LayoutTask {
+    executor: Executor,
+    assigned: AssignedInstance,
+    directory: WorkDirectory,
+    lease: Lease,
+    owner: Option<u32>,
+}
+
+impl LayoutTask {
+    fn carry_out(&self) -> Result<(), Failure> {
+        std::fs::create_dir_all(self.directory.root()).map_err(disk)?;
+        if let Err(error) = crate::instances::keep::save_replaced(&self.directory) {
+            // The files may be damaged, which is why the instance is laid out again.
+            tracing::warn!(instance = %self.assigned.id, %error, "could not save the kept files of an instance");
+        }
+        for stale in self.directory.files() {
+            remove_if_present(&stale).map_err(disk)?;
+        }
+        self.lease
+            .save_config(self.assigned.runtime.image(), &self.directory)?;
+        let planner = &self.executor.planner;
+        let is_shared = planner.has_layers() && self.assigned.home.is_some();
+        if is_shared { self.share() } else { self.copy() }
+    }
+
+    /// Links the shared tree of the instance's version, and creates a layer for its changes.
+    fn share(&self) -> Result<(), Failure> {
+        let make = |tree: &Path| self.copy_to(tree);
+        self.executor
+            .trees
+            .give(&self.assigned, &self.directory, self.owner, make, disk)?;
+        let planner = &self.executor.planner;
+        planner
+            .make_layer(&self.directory, self.owner)
+            .map_err(disk)?;
+        self.executor.crash.at(CrashPoint::AfterLayOut);
+        Ok(())
+    }
+
+    /// Copies the package for this instance alone.
+    fn copy(&self) -> Result<(), Failure> {
+        let partial = self.directory.partial_code();
+        self.copy_to(&partial)?;
+        let bytes = host::directory_size(&partial).to_string();
+        std::fs::write(self.directory.package_size(), bytes).map_err(disk)?;
+        std::fs::rename(partial, self.directory.code()).map_err(disk)?;
+        self.executor.crash.at(CrashPoint::AfterLayOut);
+        Ok(())
+    }
+
+    fn copy_to(&self, target: &Path) -> Result<(), Failure> {
+        self.lease.lay_out(
+            self.assigned.runtime.image(),
+            target,
+            &self.assigned.subject,
+            self.owner,
+        )?;
+        self.executor.crash.at(CrashPoint::AfterCopy);
+        Ok(())
+    }
+}
+
+#[expect(
+    clippy::needless_pass_by_value,
+    reason = "the signature that `map_err` needs"
+)]
+fn disk(error: io::Error) -> Failure {
+    let text = format!("could not create the instance's directory: {error}");
+    failure(FailureCode::Disk, text)
+}

@@ -1,0 +1,148 @@
+//! Plans the own network of a process, and waits for the peers that it must start after.
+
+use std::fmt::Write as _;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+use std::{fs, io};
+
+use common::id::InstanceId;
+use common::instance::{Failure, FailureCode};
+use common::peers::{AssignedNetwork, Peer};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::Shared;
+use super::container::ContainedProcess;
+use crate::failure::failure;
+use crate::instances::network::{HOSTS, NAME_SERVERS, masquerade, mount_text};
+use crate::machine::listening::PEERS;
+use crate::sandbox::Sandbox;
+use crate::sandbox::network::{Network, PeerListener};
+
+/// The interval and the time limit of the wait for the types under `after`.
+const AFTER_LOOK: Duration = Duration::from_millis(50);
+
+const AFTER_PATIENCE: Duration = Duration::from_secs(15 * 60);
+
+/// The ports of a process in its own network.
+#[derive(Debug)]
+pub(crate) struct OwnPorts {
+    /// The allocated port, and the program's.
+    pub(crate) forwarded: Option<(u16, u16)>,
+    /// All ports on which the program may listen.
+    pub(crate) all: Vec<u16>,
+}
+
+impl Shared {
+    /// Gives a sandbox its own network. Blocks.
+    pub(crate) fn add_network(
+        &self,
+        sandbox: &mut Sandbox,
+        assigned: &AssignedNetwork,
+        process: &ContainedProcess<'_>,
+        ports: &OwnPorts,
+    ) -> io::Result<()> {
+        let (instance, directory) = (process.instance, process.directory);
+        let listener = |(number, peer): (u32, &Peer)| PeerListener {
+            address: Ipv4Addr::from_bits(PEERS.to_bits() + number),
+            is_redirected: ports.all.contains(&peer.port)
+                || assigned.tcp_ports.contains(&peer.port),
+            peer: peer.clone(),
+        };
+        let peers: Vec<PeerListener> = (1..).zip(&assigned.peers).map(listener).collect();
+        let mut hosts = format!(
+            "127.0.0.1 localhost {}\n::1 ip6-localhost\n",
+            assigned.names.join(" ")
+        );
+        for PeerListener { address, peer, .. } in &peers {
+            writeln!(hosts, "{address} {}", peer.names.join(" ")).map_err(io::Error::other)?;
+        }
+        if sandbox.image.is_none() {
+            hosts.push_str(&fs::read_to_string(HOSTS).unwrap_or_default());
+        }
+        sandbox
+            .mounts
+            .retain(|mount| mount.inside != Path::new(HOSTS));
+        sandbox.mounts.push(mount_text(directory, HOSTS, &hosts)?);
+        let node = *self.address.borrow();
+        let listen = match node {
+            _ if node.is_loopback() => node,
+            IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+            IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+        };
+        sandbox.network = Some(Network {
+            incoming: ports
+                .forwarded
+                .map(|(allocated, own)| (SocketAddr::new(listen, allocated), own)),
+            tcp_ports: assigned.tcp_ports.clone(),
+            peers,
+            peers_file: self.directories.peers_of(instance),
+            name_servers: local_name_servers(),
+            node,
+            instance_ports: self.instance_ports,
+        });
+        // From then on, `follow` checks the table.
+        if self.masquerades.get().is_none() {
+            masquerade()?;
+            self.masquerades.get_or_init(|| ());
+        }
+        Ok(())
+    }
+
+    /// Waits until the types under `after` have a ready instance.
+    pub(crate) async fn wait_for_peers(
+        &self,
+        instance: InstanceId,
+        network: &AssignedNetwork,
+        cancelled: &CancellationToken,
+    ) -> Result<(), Failure> {
+        let (deadline, mut looks) = (
+            Instant::now() + AFTER_PATIENCE,
+            tokio::time::interval(AFTER_LOOK),
+        );
+        while cancelled.run_until_cancelled(looks.tick()).await.is_some() {
+            let text = tokio::fs::read(self.directories.peers_of(instance))
+                .await
+                .unwrap_or_default();
+            let peers: Vec<Peer> =
+                serde_json::from_slice(&text).unwrap_or_else(|_| network.peers.clone());
+            let is_awaited = |name: &&String| {
+                network
+                    .after
+                    .iter()
+                    .any(|awaited| awaited.as_str() == *name)
+            };
+            let absent = peers.iter().filter(|peer| peer.targets.is_empty());
+            match absent
+                .filter_map(|peer| peer.names.first())
+                .find(is_awaited)
+            {
+                None => return Ok(()),
+                Some(name) if Instant::now() > deadline => {
+                    let text = format!(
+                        "`{name}`, which it must start after, was not ready within 15 minutes"
+                    );
+                    return Err(failure(FailureCode::LaunchFailed, text));
+                }
+                Some(_) => {}
+            }
+        }
+        Err(failure(FailureCode::Aborted, "the start was canceled"))
+    }
+}
+
+fn local_name_servers() -> Vec<IpAddr> {
+    let text = fs::read_to_string(NAME_SERVERS).unwrap_or_default();
+    let servers = text.lines().filter_map(|line| {
+        line.strip_prefix("nameserver")?
+            .split_whitespace()
+            .next()?
+            .parse()
+            .ok()
+    });
+    let mut servers: Vec<IpAddr> = servers.filter(IpAddr::is_loopback).collect();
+    servers.sort();
+    servers.dedup();
+    servers
+}

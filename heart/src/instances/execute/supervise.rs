@@ -1,0 +1,320 @@
+//! Supervises one process: its start check, then its health and whether it still listens, then its end.
+
+use std::sync::Arc;
+
+use common::assignment::{AssignedInstance, Assignment};
+use common::id::InstanceId;
+use common::instance::{Failure, FailureCode};
+
+use super::Executor;
+use crate::cluster::follow::Assignments;
+use crate::failure::failure;
+use crate::instances::health::{
+    HealthState, LISTENS_EVERY, StartCheck, Verdict, falls_silent, is_left_behind,
+};
+use crate::instances::local::Event;
+use crate::process::ending::{End, last_words};
+use crate::process::runs;
+use crate::process::shim::{ExitRecord, ProcessRecord};
+
+/// How often to try to kill a run, up to ten seconds each time. Then give up: broken records stay broken, and the
+/// instance should run again.
+const KILL_TRIES: usize = 30;
+
+/// A run to supervise.
+#[derive(Debug)]
+pub(crate) struct Supervision {
+    /// The instance of the run.
+    pub(crate) instance: InstanceId,
+    /// The number of this run of the instance.
+    pub(crate) run: u64,
+    /// The process.
+    pub(crate) process: ProcessRecord,
+    /// Its port, unless it is standalone.
+    pub(crate) port: Option<u16>,
+    /// The start check, which is also used for later health checks. None while an adopted process is in no assignment.
+    pub(crate) check: Option<StartCheck>,
+    /// The stage at which supervision begins.
+    pub(crate) stage: Stage,
+}
+
+/// The stage at which supervision of a process begins.
+#[derive(Clone, Debug)]
+pub(crate) enum Stage {
+    /// It has not passed its start check yet.
+    Starting {
+        /// True for a restart: an instance that has served before may run while it is unhealthy. The cause may be a
+        /// database, which further restarts would not bring back.
+        has_served: bool,
+    },
+    /// It has passed its start check.
+    Running {
+        /// Why it receives no requests, if it does not.
+        unready: Option<String>,
+    },
+}
+
+impl Executor {
+    /// The start check of an instance that is laid out.
+    pub(super) fn start_check(&self, assigned: &AssignedInstance, port: Option<u16>) -> StartCheck {
+        let mut check = StartCheck::of(assigned, port, *self.address.borrow());
+        check.add_container(
+            assigned,
+            &self.directories.instance(assigned.id),
+            &self.runs,
+        );
+        check
+    }
+    /// Supervises a process that an earlier heart started.
+    pub(crate) fn supervise(&self, supervision: Supervision) {
+        let executor = self.clone();
+        self.spawn(async move { supervision.watch(&executor).await });
+    }
+
+    /// Supervises a process that an earlier heart started and that should run. Its start check comes from an
+    /// assignment, which may not have arrived yet.
+    pub(crate) fn supervise_once_assigned(
+        &self,
+        mut supervision: Supervision,
+        mut assignments: Assignments,
+    ) {
+        let executor = self.clone();
+        self.spawn(async move {
+            let (instance, port) = (supervision.instance, supervision.port);
+            let check = tokio::select! {
+                biased;
+                check = check_of(instance, &executor, port, &mut assignments) => check,
+                () = supervision.watch(&executor) => return,
+            };
+            supervision.check = check;
+            supervision.watch(&executor).await;
+        });
+    }
+}
+
+/// The start check of an instance, as soon as it is in an assignment; none if the heart shuts down first.
+async fn check_of(
+    instance: InstanceId,
+    executor: &Executor,
+    port: Option<u16>,
+    assignments: &mut Assignments,
+) -> Option<StartCheck> {
+    let of = |assignment: &Option<Arc<Assignment>>| {
+        let mut instances = assignment
+            .iter()
+            .flat_map(|assignment| &assignment.instances);
+        instances
+            .find(|assigned| assigned.id == instance)
+            .map(|assigned| executor.start_check(assigned, port))
+    };
+    let found = assignments
+        .wait_for(|assignment| of(assignment).is_some())
+        .await;
+    found.ok().and_then(|assignment| of(&assignment))
+}
+
+impl Supervision {
+    /// Reports the start check, the health and the end of the process. Stops when the heart shuts down.
+    pub(crate) async fn watch(&self, executor: &Executor) {
+        tokio::select! {
+            () = self.watch_to_the_end(executor) => {}
+            () = executor.shutdown.cancelled() => {}
+        }
+    }
+
+    async fn watch_to_the_end(&self, executor: &Executor) {
+        let mut end = std::pin::pin!(self.end(executor));
+        let address = executor.address.subscribe();
+        let (instance, run) = (self.instance, self.run);
+        let mut passed = Ok(());
+        let mut unready = match &self.stage {
+            Stage::Running { unready } => unready.clone(),
+            Stage::Starting { .. } => None,
+        };
+        if let (Stage::Starting { has_served }, Some(check)) = (&self.stage, &self.check) {
+            passed = tokio::select! {
+                biased;
+                ended = &mut end => {
+                    let blame = check.blames_port(&self.process.shim);
+                    return self.tell_ended(executor, ended, blame).await;
+                }
+                passed = check.pass(&self.process.shim) => passed,
+            };
+            if let Err(failure) = &passed
+                && *has_served
+                && failure.code == FailureCode::Unhealthy
+            {
+                unready = Some(failure.message.clone());
+                passed = Ok(());
+            }
+            if passed.is_ok() {
+                self.note_passed(executor);
+                let passed = Event::Passed {
+                    instance,
+                    run,
+                    unready: unready.clone(),
+                };
+                executor.tell(passed).await;
+            }
+        }
+        if let (Ok(()), Some(port)) = (&passed, self.port) {
+            passed = tokio::select! {
+                biased;
+                ended = &mut end => return self.tell_ended(executor, ended, None).await,
+                silent = falls_silent(port, LISTENS_EVERY) => Err(silent),
+                left = is_left_behind(port, address, &self.process.shim) => Err(left),
+                hopeless = self.watch_health(executor, unready.is_none()) => Err(hopeless),
+            };
+        }
+        let mut fault = None;
+        // A server that is draining closes its listener, as it should.
+        let must_serve = !executor.told_to_end().contains(&instance);
+        if let Err(mut failure) = passed
+            && must_serve
+        {
+            fault = Some(failure.clone());
+            failure.output_tail = self.last_words(executor).await;
+            let failed = Event::CheckFailed {
+                instance,
+                run,
+                failure,
+            };
+            executor.tell(failed).await;
+        }
+        let ended = end.await;
+        self.tell_ended(executor, ended, fault).await;
+    }
+
+    /// Reports every change of the process's health. Returns when the process should be restarted.
+    async fn watch_health(&self, executor: &Executor, is_ready: bool) -> Failure {
+        let Some(check) = &self.check else {
+            return std::future::pending().await;
+        };
+        let mut course = HealthState::begin(is_ready);
+        let mut from_here = None;
+        loop {
+            let (spec, answer) = check.next_answer(&self.process.shim, &mut from_here).await;
+            let unready = match course.take(spec, answer) {
+                Verdict::Same => continue,
+                Verdict::Ready => None,
+                Verdict::Unready(reason) => Some(reason),
+                Verdict::Hopeless(reason) => return failure(FailureCode::Unhealthy, reason),
+            };
+            tracing::info!(instance = %self.instance, ?unready, "the health of an instance changed");
+            let (instance, run) = (self.instance, self.run);
+            let changed = Event::HealthChanged {
+                instance,
+                run,
+                unready,
+            };
+            executor.tell(changed).await;
+        }
+    }
+
+    fn note_passed(&self, executor: &Executor) {
+        let run_directory = executor.directories.instance(self.instance).run();
+        if let Err(error) = runs::note_passed(&run_directory) {
+            tracing::warn!(instance = %self.instance, %error, "could not record that an instance passed its start check");
+        }
+    }
+
+    /// Waits until the process has ended, and reads how.
+    async fn end(&self, executor: &Executor) -> Option<End> {
+        runs::wait(&self.process.shim).await;
+        let run_directory = executor.directories.instance(self.instance).run();
+        if !matches!(ExitRecord::read(&run_directory), Ok(Some(_))) {
+            runs::kill_for_certain(&run_directory, self.instance, KILL_TRIES).await;
+        }
+        let end = tokio::task::spawn_blocking(move || End::read(&run_directory));
+        // This fails only when the runtime is shutting down.
+        end.await.ok()
+    }
+
+    /// Adds the end to the instance's log, then reports it. `fault` is an earlier failure, or the cause of the end.
+    async fn tell_ended(&self, executor: &Executor, end: Option<End>, fault: Option<Failure>) {
+        let Some(end) = end else { return };
+        let ended = format!("the process {}", end.words);
+        tracing::info!(instance = %self.instance, pid = self.process.application.pid, %ended, "process ended");
+        let sentence = match &fault {
+            Some(fault) => format!("{}; {ended}", fault.message),
+            None => ended.clone(),
+        };
+        let has_crashed = !end.was_lost;
+        let failure = fault.or_else(|| has_crashed.then(|| failure(FailureCode::Exited, ended)));
+        let failure = failure.map(|failure| Failure {
+            output_tail: end.output_tail.clone(),
+            ..failure
+        });
+        let was_cut_off = end.was_cut_off;
+        // This must finish before anything restarts, because the log has one writer at a time.
+        drop(tokio::task::spawn_blocking(move || end.note(&sentence)).await);
+        executor.check_written(self.instance).await;
+        executor
+            .tell(Event::Ended {
+                instance: self.instance,
+                run: self.run,
+                failure,
+                was_cut_off,
+            })
+            .await;
+    }
+
+    async fn last_words(&self, executor: &Executor) -> String {
+        let run_directory = executor.directories.instance(self.instance).run();
+        let words = tokio::task::spawn_blocking(move || last_words(&run_directory));
+        words.await.unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+    use std::time::Duration;
+
+    use common::time::Span;
+
+    use super::*;
+    use crate::machine::processes::ProcessIdentity;
+    use crate::samples;
+
+    #[tokio::test]
+    async fn who_was_told_to_end_need_not_listen() {
+        let place = tempfile::tempdir().unwrap();
+        let (executor, mut events) = samples::executor(place.path());
+        let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let at: SocketAddr = free.local_addr().unwrap();
+        drop(free);
+        // The test process itself, which is alive but does not listen.
+        let shim = ProcessIdentity::current().unwrap();
+        let supervision = Supervision {
+            instance: InstanceId(1),
+            run: 1,
+            process: ProcessRecord {
+                application: shim.clone(),
+                shim,
+                output_pipe: 0,
+            },
+            port: Some(at.port()),
+            check: Some(StartCheck::Listens {
+                at,
+                within: Span(10),
+                health: None,
+                bind_option: None,
+                own_port: None,
+            }),
+            stage: Stage::Starting { has_served: false },
+        };
+        let patience = Duration::from_millis(500);
+
+        let told = tokio::select! {
+            () = supervision.watch(&executor) => None,
+            event = events.recv() => event,
+        };
+        assert!(matches!(told, Some(Event::CheckFailed { .. })));
+
+        executor.told_to_end().insert(InstanceId(1));
+        let watch = supervision.watch(&executor);
+        assert!(tokio::time::timeout(patience, watch).await.is_err());
+        assert!(events.try_recv().is_err());
+    }
+}

@@ -1,0 +1,48 @@
+//! Kept paths (`common::application::keep`): what happens to them before a process starts.
+//!
+//! ```text
+//! save replaced files ─► carry over from earlier instances, once ─► package's files, mount points, links ─► mounts
+//! ```
+//! The work is done by `keep/keep.sh`, as the application's user in the sandbox that has the files. So it sees what
+//! the instance saw, and no link can lead it to files of the node. `sandbox/kept.rs` then mounts the directories.
+
+pub(crate) mod record;
+mod written;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use common::id::ApplicationId;
+use common::instance::{Failure, FailureCode};
+
+use crate::failure::failure;
+
+pub(crate) use record::{has_stale_mounts, note_volumes, save_replaced, save_replaced_of_all};
+pub(crate) use written::{check_no_lost_database, unkept_files};
+
+/// One lock per application, so that its processes prepare their kept paths one after another.
+#[derive(Debug, Default)]
+pub(crate) struct KeepLocks(Mutex<BTreeMap<ApplicationId, Arc<tokio::sync::Mutex<()>>>>);
+
+impl KeepLocks {
+    pub(crate) fn of(&self, application: ApplicationId) -> Arc<tokio::sync::Mutex<()>> {
+        let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+        Arc::clone(locks.entry(application).or_default())
+    }
+}
+
+/// Runs work on kept paths that blocks.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, Failure> {
+    let done = tokio::task::spawn_blocking(work).await;
+    let done = done.map_err(io::Error::other).flatten();
+    done.map_err(|error| disk(&error))
+}
+
+pub(crate) fn disk(error: &io::Error) -> Failure {
+    let text = format!("could not store the kept paths: {error}");
+    failure(FailureCode::Disk, text)
+}

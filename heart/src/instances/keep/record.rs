@@ -1,0 +1,264 @@
+//! The record of an instance's kept paths, and the rescue of kept files whose links were replaced.
+//!
+//! Many programs save a file by writing a new one and renaming it. That replaces the link with a file of the instance.
+//! So the heart copies such files to the store: regularly, before any process of the application starts (including
+//! backups and moves), and before the instance's files are deleted.
+
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, File, FileTimes, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use common::application::keep::KeptPath;
+use rustix::fs::{AtFlags, Mode, OFlags, openat, renameat, unlinkat};
+use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
+
+use crate::machine::directories::WorkDirectory;
+use crate::sandbox::{KeptMounts, open_below};
+
+/// The endings of the files that belong to an SQLite database.
+pub(crate) const COMPANIONS: [&str; 3] = ["-wal", "-shm", "-journal"];
+
+/// The name of a copy until it is complete.
+const PARTIAL: &str = ".pm-saving";
+
+/// Identifies a state of a file: its inode, its size, and the time of its last change.
+type Stamp = (u64, u64, i64, i64);
+
+/// The kept paths of an instance or build.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct KeepRecord {
+    /// The paths whose files are in the store.
+    pub(crate) paths: Vec<KeptPath>,
+    /// The directory that stores them.
+    store: PathBuf,
+    /// The paths that were made links, each with the state of the files that were last saved from there.
+    links: BTreeMap<KeptPath, Vec<Stamp>>,
+    /// The paths that are directories, each with its inode in the store.
+    directories: BTreeMap<PathBuf, u64>,
+}
+
+/// Held while changing any record, or saving files.
+fn alone() -> MutexGuard<'static, ()> {
+    static LOCK: Mutex<()> = Mutex::new(());
+    LOCK.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl KeepRecord {
+    /// Reads the record; it is empty if there is none.
+    pub(crate) fn read(directory: &WorkDirectory) -> io::Result<Self> {
+        match fs::read(directory.keep_record()) {
+            Ok(text) => {
+                let mut record: Self = serde_json::from_slice(&text)?;
+                record.store = in_current_place(&record.store, directory).unwrap_or(record.store);
+                Ok(record)
+            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn write(&self, directory: &WorkDirectory) -> io::Result<()> {
+        host::write_private(&directory.keep_record(), &serde_json::to_vec(self)?)
+    }
+
+    /// Records that the store has what an instance wrote to these paths.
+    pub(crate) fn note_carried(directory: &WorkDirectory, paths: Vec<KeptPath>) -> io::Result<()> {
+        let _alone = alone();
+        let mut record = Self::read(directory)?;
+        record.paths.extend(paths);
+        record.write(directory)
+    }
+
+    /// Records that the script has placed these paths, and returns the mounts for those that are not links.
+    pub(crate) fn note_placed(
+        directory: &WorkDirectory,
+        store: PathBuf,
+        paths: Vec<KeptPath>,
+    ) -> io::Result<KeptMounts> {
+        let _alone = alone();
+        let opened = File::open(&store)?;
+        let mut record = Self::default();
+        for path in &paths {
+            if let Some(inode) = inode_of_directory(&opened, path.path()) {
+                record.directories.insert(path.path().into(), inode);
+            } else {
+                record.links.insert(path.clone(), Vec::new());
+            }
+        }
+        let mounts = KeptMounts {
+            store: store.clone(),
+            directories: record.directories.keys().cloned().collect(),
+        };
+        (record.paths, record.store) = (paths, store);
+        record.write(directory)?;
+        Ok(mounts)
+    }
+}
+
+/// The path of a store, `<heart>/data/<application>/<name>`, in the heart's directory that contains `directory`. The
+/// data directory may have been moved since the path was recorded.
+fn in_current_place(store: &Path, directory: &WorkDirectory) -> Option<PathBuf> {
+    let below = store.strip_prefix(store.ancestors().nth(3)?).ok()?;
+    let heart = directory.root().ancestors().nth(2)?;
+    below.starts_with("data").then(|| heart.join(below))
+}
+
+fn inode_of_directory(store: &File, path: &Path) -> Option<u64> {
+    let opened = open_below(store, path, OFlags::PATH | OFlags::DIRECTORY).ok()?;
+    Some(opened.metadata().ok()?.ino())
+}
+
+/// Records the volumes of an image, which a restore replaces like kept directories. Blocks.
+pub(crate) fn note_volumes<'a>(
+    directory: &WorkDirectory,
+    store: PathBuf,
+    names: impl Iterator<Item = &'a Path>,
+) -> io::Result<()> {
+    let _alone = alone();
+    let opened = File::open(&store)?;
+    let directories = names
+        .filter_map(|name| Some((name.to_owned(), inode_of_directory(&opened, name)?)))
+        .collect();
+    KeepRecord {
+        store,
+        directories,
+        ..KeepRecord::default()
+    }
+    .write(directory)
+}
+
+/// True if a restore has replaced a directory that an instance has mounted: the mount follows the old one. Blocks.
+pub(crate) fn has_stale_mounts(directory: &WorkDirectory) -> bool {
+    let record = KeepRecord::read(directory).unwrap_or_default();
+    File::open(&record.store).is_ok_and(|store| {
+        let mut mounted = record.directories.iter();
+        mounted.any(|(path, inode)| inode_of_directory(&store, path) != Some(*inode))
+    })
+}
+
+/// Saves the replaced files of all instances that use a store. Blocks.
+pub(crate) fn save_replaced_of_all(instances: &Path, store: &Path) -> io::Result<()> {
+    if !instances.is_dir() {
+        return Ok(());
+    }
+    for entry in fs::read_dir(instances)? {
+        let directory = WorkDirectory::at(entry?.path());
+        // The damaged record of another application must not stop this one.
+        if KeepRecord::read(&directory).is_ok_and(|record| record.store == store) {
+            save_replaced(&directory)?;
+        }
+    }
+    Ok(())
+}
+
+/// Copies the files that an instance has put in place of its links to the store, if they have changed. Blocks.
+pub(crate) fn save_replaced(directory: &WorkDirectory) -> io::Result<()> {
+    if !directory.keep_record().exists() {
+        return Ok(());
+    }
+    let _alone = alone();
+    let mut record = KeepRecord::read(directory)?;
+    // The store is gone if its service or application was deleted.
+    if record.links.is_empty() || !record.store.is_dir() || !directory.written().is_dir() {
+        return Ok(());
+    }
+    let (written, store) = (File::open(directory.written())?, File::open(&record.store)?);
+    let mut has_saved = false;
+    for (path, saved) in &mut record.links {
+        let path = path.path();
+        let Some(file) = regular_file(&written, path)? else {
+            continue;
+        };
+        let mut files = vec![(path.to_owned(), Some(file))];
+        for ending in COMPANIONS {
+            let mut companion = OsString::from(path);
+            companion.push(ending);
+            let file = regular_file(&written, companion.as_ref())?;
+            files.push((companion.into(), file));
+        }
+        let stamps = files.iter().filter_map(|(_, file)| file.as_ref());
+        let stamps = stamps.map(stamp).collect::<io::Result<Vec<Stamp>>>()?;
+        if stamps == *saved || inode_of_directory(&store, path).is_some() {
+            continue;
+        }
+        let parent = Path::new(".").join(path.parent().unwrap_or(path));
+        let parent = match open_below(&store, &parent, OFlags::DIRECTORY) {
+            // A backup without this file was restored.
+            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => continue,
+            opened => opened?,
+        };
+        for (path, file) in files {
+            replace(&parent, path.file_name().unwrap_or_default(), file)?;
+        }
+        parent.sync_all()?;
+        (*saved, has_saved) = (stamps, true);
+    }
+    if has_saved {
+        record.write(directory)?;
+    }
+    Ok(())
+}
+
+/// Opens a file of the instance; none if something else is there, such as the link.
+fn regular_file(written: &File, path: &Path) -> io::Result<Option<File>> {
+    // Opening a device or a pipe could block, so only its name is opened first.
+    let found = match open_below(written, path, OFlags::PATH | OFlags::NOFOLLOW) {
+        Ok(found) => found,
+        Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => return Ok(None),
+        Err(errno) => return Err(errno.into()),
+    };
+    let is_file = found.metadata()?.is_file();
+    let opened = is_file.then(|| open_below(written, path, OFlags::NONBLOCK));
+    Ok(opened.transpose()?)
+}
+
+fn stamp(file: &File) -> io::Result<Stamp> {
+    let found = file.metadata()?;
+    Ok((found.ino(), found.len(), found.ctime(), found.ctime_nsec()))
+}
+
+/// Replaces a file of the store with a copy of another, or removes it if there is no other.
+fn replace(parent: &File, name: &OsStr, original: Option<File>) -> io::Result<()> {
+    let remove = |name: &OsStr| match unlinkat(parent, name, AtFlags::empty()) {
+        Err(Errno::NOENT) => Ok(()),
+        removed => removed,
+    };
+    let Some(mut original) = original else {
+        return Ok(remove(name)?);
+    };
+    remove(PARTIAL.as_ref())?;
+    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+    let mut copy = File::from(openat(parent, PARTIAL, flags, Mode::RUSR | Mode::WUSR)?);
+    io::copy(&mut original, &mut copy)?;
+    let found = original.metadata()?;
+    fchown(&copy, Some(found.uid()), Some(found.gid()))?;
+    copy.set_permissions(Permissions::from_mode(found.mode() & 0o777))?;
+    copy.set_times(FileTimes::new().set_modified(found.modified()?))?;
+    copy.sync_all()?;
+    Ok(renameat(parent, PARTIAL, parent, name)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn store_is_found_in_a_data_directory_that_was_moved() {
+        let heart = tempfile::tempdir().unwrap();
+        let directory = WorkDirectory::at(heart.path().join("instances/1"));
+        let record = KeepRecord {
+            store: "/old/heart/data/6/keep".into(),
+            ..KeepRecord::default()
+        };
+        record.write(&directory).unwrap();
+
+        let store = KeepRecord::read(&directory).unwrap().store;
+
+        assert_eq!(store, heart.path().join("data/6/keep"));
+    }
+}

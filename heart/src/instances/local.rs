@@ -1,0 +1,326 @@
+//! The state of this node: all its instances and builds.
+//!
+//! ```text
+//!            LayOut              Launch              passes its check
+//!  Idle ─────────────► Idle ─────────────► Starting ─────────────────► Running
+//!  (nothing on disk)   (laid out)             │                           │
+//!                        ▲                    └────► Stopping ◄───────────┘
+//!                        │                              │ ended           │ ended by itself
+//!                        └──────────────────────────────┴─────────────────┘
+//! ```
+//! Normally, an assigned instance is laid out, launched, found listening, and runs until it is stopped. [`Local`] is
+//! plain data: [`Local::apply`] applies events, [`plan`](super::plan::plan) decides what to do next, and only the main
+//! loop in `sync` owns one. The journal keeps the [`Entry`] of each instance.
+
+mod backoff;
+pub(crate) mod journal;
+mod sleep;
+mod transition;
+
+use std::collections::BTreeMap;
+
+use common::assignment::{AssignedInstance, BuildState, PackageReference};
+use common::id::{ApplicationId, InstanceId, JobId};
+use common::instance::{Failure, FailureCode};
+use common::time::Span;
+use serde::{Deserialize, Serialize};
+
+use crate::machine::clock::Moment;
+use crate::machine::ports::Ports;
+use crate::process::shim::{ProcessRecord, VANISH_LIMIT};
+
+pub use backoff::{BACKOFF_FIRST, BACKOFF_LIMIT, WELL_AFTER, delay_before_restart};
+pub use sleep::Wakefulness;
+pub use transition::Event;
+
+/// How many ports to try if other processes listen on them.
+pub const PORT_TRIES: u8 = 3;
+
+/// All instances and builds of this node.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Local {
+    /// By instance ID.
+    pub instances: BTreeMap<InstanceId, LocalInstance>,
+    /// By job.
+    pub builds: BTreeMap<JobId, HeldBuild>,
+    /// The node's free ports.
+    pub ports: Ports,
+    /// Whether exclusive instances may run here.
+    pub fence: Fence,
+}
+
+/// Whether exclusive instances may run on this node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Fence {
+    /// Pacemakers respond: exclusive instances run.
+    #[default]
+    Open,
+    /// Pacemakers respond (again), but have not confirmed the assignment yet: running instances continue, but none is
+    /// started.
+    Unconfirmed,
+    /// No pacemaker has responded for longer than the node's TTL: none may run.
+    Closed,
+}
+
+/// An instance on this node.
+#[derive(Clone, Debug, PartialEq)]
+pub struct LocalInstance {
+    /// The part of the state that the journal keeps.
+    pub entry: Entry,
+    /// The state of its process.
+    pub condition: Condition,
+    /// The running task, of which there is only one at a time.
+    pub work: Option<Work>,
+    /// After a failure, when it may be laid out or started again.
+    pub retry_at: Option<Moment>,
+    /// After a failed removal, when to try again.
+    pub remove_again_at: Option<Moment>,
+    /// How many ports in a row were taken by other processes.
+    pub ports_lost: u8,
+    /// True once it has exceeded its disk limit.
+    pub is_outgrown: bool,
+    /// The requests for it, if it may sleep.
+    pub awake: Wakefulness,
+}
+
+/// The part of an instance's state that the journal keeps.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// The package in its directory.
+    pub package: PackageReference,
+    /// True if its directory is complete.
+    pub is_laid_out: bool,
+    /// The boot in which it was laid out.
+    pub boot_id: String,
+    /// True if its directory is certainly on disk, so that it can be used after a reboot.
+    pub is_synced: bool,
+    /// How long its processes may take to stop.
+    pub grace: Span,
+    /// Its port, from its first start until it is removed.
+    pub port: Option<u16>,
+    /// How often it has been started.
+    pub runs: u64,
+    /// True if the startup commands are due before the next start.
+    pub needs_startup: bool,
+    /// Restarts after failures, since it last ran well.
+    pub restarts: u32,
+    /// Why it is not running.
+    pub failure: Option<Failure>,
+    /// Why it was last restarted, until it has run well.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_failure: Option<Failure>,
+    /// True once it has served since it was last told to run: after a restart, it may then run while unhealthy.
+    #[serde(default)]
+    pub has_served: bool,
+    /// True from the decision to let it sleep until its next start has succeeded or failed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_asleep: bool,
+    /// Why it receives no requests although it runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unready: Option<String>,
+    /// The instance's application, whose directory keeps its log after its removal; 0 in an entry of the first
+    /// release.
+    #[serde(default)]
+    pub application: ApplicationId,
+}
+
+/// The state of an instance's process.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Condition {
+    /// There is no process.
+    Idle,
+    /// The process has not passed its start check yet.
+    Starting(ProcessRecord),
+    /// The process has passed its start check.
+    Running {
+        /// The process.
+        process: ProcessRecord,
+        /// When it passed the start check.
+        since: Moment,
+    },
+    /// The process must be stopped: it failed its start check or stopped listening, or another process listens on its
+    /// port.
+    Failing {
+        /// The process.
+        process: ProcessRecord,
+        /// What is wrong.
+        failure: Failure,
+    },
+    /// The process has been told to end.
+    Stopping {
+        /// The process.
+        process: ProcessRecord,
+        /// When to kill everything that is left of it.
+        kill_at: Moment,
+        /// Why it must end.
+        reason: StopReason,
+    },
+}
+
+impl Condition {
+    /// The process, if there is one.
+    #[must_use]
+    pub const fn process(&self) -> Option<&ProcessRecord> {
+        match self {
+            Self::Idle => None,
+            Self::Starting(process)
+            | Self::Running { process, .. }
+            | Self::Failing { process, .. }
+            | Self::Stopping { process, .. } => Some(process),
+        }
+    }
+}
+
+/// Why a process is being stopped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StopReason {
+    /// It should not run any more.
+    NotWanted,
+    /// It failed its start check, or another process listens on its port.
+    Failed(Failure),
+}
+
+/// The task that works on an instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Work {
+    /// Fetching, unpacking and copying the package.
+    LayingOut,
+    /// Running startup commands, then starting the process.
+    Launching,
+    /// Ending a canceled [`Work::LayingOut`] or [`Work::Launching`].
+    GivingUp,
+    /// Deleting its directory.
+    Removing,
+}
+
+/// A build on this node.
+#[derive(Clone, Debug, PartialEq)]
+pub struct HeldBuild {
+    /// True for release commands.
+    pub is_release: bool,
+    /// Its state.
+    pub state: BuildState,
+    /// True once it has been canceled.
+    pub is_aborted: bool,
+}
+
+impl Entry {
+    /// The entry of an instance that has nothing on disk yet.
+    #[must_use]
+    pub fn new(assigned: &AssignedInstance, boot_id: &str) -> Self {
+        Self {
+            package: assigned.package.clone(),
+            grace: assigned.stop.grace,
+            is_laid_out: false,
+            boot_id: boot_id.to_owned(),
+            is_synced: false,
+            port: None,
+            runs: 0,
+            needs_startup: true,
+            restarts: 0,
+            failure: None,
+            last_failure: None,
+            has_served: false,
+            is_asleep: false,
+            unready: None,
+            application: assigned.subject.application_id,
+        }
+    }
+}
+
+impl LocalInstance {
+    /// An instance without a process or a task.
+    #[must_use]
+    pub const fn idle(entry: Entry) -> Self {
+        Self {
+            entry,
+            condition: Condition::Idle,
+            work: None,
+            retry_at: None,
+            remove_again_at: None,
+            ports_lost: 0,
+            is_outgrown: false,
+            awake: Wakefulness {
+                asked: None,
+                until: None,
+            },
+        }
+    }
+
+    /// Why it is not running, or will not be running once its process has been stopped.
+    #[must_use]
+    pub const fn failure(&self) -> Option<&Failure> {
+        match &self.condition {
+            Condition::Failing { failure, .. }
+            | Condition::Stopping {
+                reason: StopReason::Failed(failure),
+                ..
+            } => Some(failure),
+            Condition::Idle
+            | Condition::Starting(_)
+            | Condition::Running { .. }
+            | Condition::Stopping {
+                reason: StopReason::NotWanted,
+                ..
+            } => self.entry.failure.as_ref(),
+        }
+    }
+
+    /// True if its process is being stopped only to start again immediately on another port.
+    #[must_use]
+    pub fn tries_another_port(&self) -> bool {
+        let is_taken = self
+            .failure()
+            .is_some_and(|failure| failure.code == FailureCode::PortTaken);
+        is_taken && self.condition != Condition::Idle && self.ports_lost + 1 < PORT_TRIES
+    }
+
+    /// True if it may be tried again now.
+    #[must_use]
+    pub fn is_due(&self, now: Moment) -> bool {
+        self.retry_at.is_none_or(|at| at <= now)
+    }
+
+    /// True if its directory may be deleted now.
+    #[must_use]
+    pub fn is_removable(&self, now: Moment) -> bool {
+        self.remove_again_at.is_none_or(|at| at <= now)
+    }
+}
+
+impl Local {
+    /// The next time at which the plan may change without an event.
+    #[must_use]
+    pub fn next_deadline(&self, now: Moment) -> Option<Moment> {
+        self.instances
+            .values()
+            .filter_map(|held| match &held.condition {
+                Condition::Idle => earliest(held.retry_at, held.remove_again_at, now),
+                Condition::Starting(_) | Condition::Failing { .. } => None,
+                Condition::Running { since, .. } => earliest(
+                    (held.entry.restarts > 0).then(|| since.after(WELL_AFTER)),
+                    held.awake.until,
+                    now,
+                ),
+                Condition::Stopping { kill_at, .. } => Some(*kill_at),
+            })
+            .filter(|at| *at > now)
+            .min()
+    }
+}
+
+fn earliest(one: Option<Moment>, other: Option<Moment>, now: Moment) -> Option<Moment> {
+    [one, other]
+        .into_iter()
+        .flatten()
+        .filter(|at| *at > now)
+        .min()
+}
+
+/// How long after the grace period the heart itself kills a process. Normally, its shim has already killed it at the
+/// end of the grace period, so this is for shims that cannot. It is longer than the shim waits for the processes that
+/// it killed.
+pub const KILL_MARGIN: Span = Span::seconds(15);
+const _: () = assert!(KILL_MARGIN.duration().as_secs() > VANISH_LIMIT.as_secs());
+
+pub use common::assignment::FENCE_GRACE;

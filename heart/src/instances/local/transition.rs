@@ -1,0 +1,492 @@
+//! How events change the state of this node. Pure: the time is an argument.
+
+use common::assignment::{AssignedInstance, Assignment, BuildState};
+use common::id::{InstanceId, JobId};
+use common::instance::{Failure, FailureCode, InstanceGoal};
+use common::time::Span;
+
+use super::{
+    Condition, Entry, HeldBuild, Local, LocalInstance, PORT_TRIES, StopReason, WELL_AFTER, Work,
+    delay_before_restart,
+};
+use crate::failure::failure;
+use crate::machine::clock::Moment;
+use crate::machine::ports::{NoPort, Proof};
+use crate::process::shim::ProcessRecord;
+
+/// An event on this node.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Event {
+    /// An instance's directory is complete, or could not be laid out.
+    LaidOut {
+        /// The instance.
+        instance: InstanceId,
+        /// Why it could not be laid out.
+        outcome: Result<(), Failure>,
+    },
+    /// The directories of these instances are on disk.
+    Synced {
+        /// The instances.
+        instances: Vec<InstanceId>,
+    },
+    /// A process was started, or could not be.
+    Launched {
+        /// The instance.
+        instance: InstanceId,
+        /// The process, or why it could not be started.
+        outcome: Result<ProcessRecord, Failure>,
+    },
+    /// A process passed its start check.
+    Passed {
+        /// The instance.
+        instance: InstanceId,
+        /// The number of the run.
+        run: u64,
+        /// Why it receives no requests, if it does not.
+        unready: Option<String>,
+    },
+    /// The health of a running process changed.
+    HealthChanged {
+        /// The instance.
+        instance: InstanceId,
+        /// The number of the run.
+        run: u64,
+        /// Why it receives no requests; none if it is healthy.
+        unready: Option<String>,
+    },
+    /// A running process failed its start check, or stopped listening since.
+    CheckFailed {
+        /// The instance.
+        instance: InstanceId,
+        /// The number of the run.
+        run: u64,
+        /// What is wrong.
+        failure: Failure,
+    },
+    /// An instance exceeded its disk limit.
+    Outgrown {
+        /// The instance.
+        instance: InstanceId,
+        /// How much it wrote.
+        failure: Failure,
+    },
+    /// All processes of a run have ended.
+    Ended {
+        /// The instance.
+        instance: InstanceId,
+        /// The number of the run.
+        run: u64,
+        /// Why it ended, for the report. None if it was told to end, or if its shim was killed too.
+        failure: Option<Failure>,
+        /// True if its shim ended it because no pacemaker had responded for too long.
+        was_cut_off: bool,
+    },
+    /// An instance's directory was deleted, or could not be.
+    Removed {
+        /// The instance.
+        instance: InstanceId,
+        /// False if the removal must be repeated.
+        is_gone: bool,
+    },
+    /// A build changed its state.
+    BuildChanged {
+        /// The job of the build.
+        job: JobId,
+        /// The new state.
+        state: BuildState,
+    },
+}
+
+/// The pause after a failed removal.
+const REMOVE_AGAIN_AFTER: Span = Span::seconds(1);
+
+impl Local {
+    /// Adds the instances of the assignment, and forgets the failures of those that only need to be on disk. Repeating
+    /// this changes nothing.
+    pub fn meet(&mut self, assignment: &Assignment, boot_id: &str) {
+        for assigned in &assignment.instances {
+            let held = self
+                .instances
+                .entry(assigned.id)
+                .or_insert_with(|| LocalInstance::idle(Entry::new(assigned, boot_id)));
+            held.entry.application = assigned.subject.application_id;
+            if assigned.goal == InstanceGoal::Registered && held.is_at_rest() {
+                held.forgive();
+            }
+        }
+    }
+
+    /// Applies an event. Ignores events about instances that are gone, and about earlier runs.
+    pub fn apply(&mut self, event: Event, now: Moment) {
+        match event {
+            Event::LaidOut { instance, outcome } => {
+                self.with(instance, |held| held.laid_out(outcome, now));
+            }
+            Event::Synced { instances } => {
+                for instance in instances {
+                    self.with(instance, |held| {
+                        held.entry.is_synced = held.entry.is_laid_out;
+                    });
+                }
+            }
+            Event::Launched { instance, outcome } => {
+                self.with(instance, |held| held.launched(outcome, now));
+            }
+            Event::Passed {
+                instance,
+                run,
+                unready,
+            } => self.with_run(instance, run, |held| held.passed(unready, now)),
+            Event::HealthChanged {
+                instance,
+                run,
+                unready,
+            } => self.with_run(instance, run, |held| held.entry.unready = unready),
+            Event::CheckFailed {
+                instance,
+                run,
+                failure,
+            } => self.with_run(instance, run, |held| held.check_failed(failure)),
+            Event::Outgrown { instance, failure } => self.with(instance, |held| {
+                held.is_outgrown = true;
+                held.check_failed(failure);
+            }),
+            Event::Ended {
+                instance,
+                run,
+                failure,
+                was_cut_off,
+            } => {
+                if was_cut_off {
+                    self.with_run(instance, run, LocalInstance::cut_off);
+                }
+                self.ended(instance, run, failure, now);
+            }
+            Event::Removed { instance, is_gone } => self.removed(instance, is_gone, now),
+            Event::BuildChanged { job, state } => {
+                if let Some(build) = self.builds.get_mut(&job) {
+                    build.state = state;
+                }
+            }
+        }
+    }
+
+    /// Records that an instance is being laid out.
+    pub fn begin_lay_out(&mut self, instance: InstanceId) {
+        self.with(instance, |held| {
+            held.count_retry();
+            held.work = Some(Work::LayingOut);
+        });
+    }
+
+    /// Records that an instance is being launched. Allocates a port if it needs one.
+    ///
+    /// # Errors
+    /// If no port is free. The failure is recorded, and the start will be tried again.
+    pub fn begin_launch(
+        &mut self,
+        assigned: &AssignedInstance,
+        proof: Proof,
+        now: Moment,
+    ) -> Result<(), NoPort> {
+        let Some(held) = self.instances.get_mut(&assigned.id) else {
+            return Ok(());
+        };
+        held.count_retry();
+        if !assigned.standalone && held.entry.port.is_none() {
+            match self.ports.take_proven(proof) {
+                Ok(port) => held.entry.port = Some(port),
+                Err(no_port) => {
+                    held.fail(
+                        failure(FailureCode::NoPort, no_port.to_string()),
+                        false,
+                        now,
+                    );
+                    return Err(no_port);
+                }
+            }
+        }
+        held.entry.runs += 1;
+        held.work = Some(Work::Launching);
+        Ok(())
+    }
+
+    /// Records that the process has been told to end.
+    pub fn begin_stop(&mut self, instance: InstanceId, kill_at: Moment) {
+        self.with(instance, |held| {
+            let condition = std::mem::replace(&mut held.condition, Condition::Idle);
+            held.condition = match condition {
+                Condition::Idle => Condition::Idle,
+                Condition::Starting(process) | Condition::Running { process, .. } => {
+                    Condition::Stopping {
+                        process,
+                        kill_at,
+                        reason: StopReason::NotWanted,
+                    }
+                }
+                Condition::Failing { process, failure } => Condition::Stopping {
+                    process,
+                    kill_at,
+                    reason: StopReason::Failed(failure),
+                },
+                Condition::Stopping {
+                    process, reason, ..
+                } => Condition::Stopping {
+                    process,
+                    kill_at,
+                    reason,
+                },
+            };
+        });
+    }
+
+    /// Records that an instance's task has been canceled.
+    pub fn begin_giving_up(&mut self, instance: InstanceId) {
+        self.with(instance, |held| held.work = Some(Work::GivingUp));
+    }
+
+    /// Records that an instance is being removed.
+    pub fn begin_remove(&mut self, instance: InstanceId) {
+        self.with(instance, |held| held.work = Some(Work::Removing));
+    }
+
+    /// Records that a build has started.
+    pub fn begin_build(&mut self, job: JobId, is_release: bool) {
+        self.builds.insert(
+            job,
+            HeldBuild {
+                is_release,
+                state: BuildState::Running,
+                is_aborted: false,
+            },
+        );
+    }
+
+    /// Records that a build has been canceled.
+    pub fn begin_abort(&mut self, job: JobId) {
+        if let Some(build) = self.builds.get_mut(&job) {
+            build.is_aborted = true;
+        }
+    }
+
+    /// Forgets a build that has ended.
+    pub fn forget_build(&mut self, job: JobId) {
+        self.builds.remove(&job);
+    }
+
+    /// Forgets the earlier restarts of instances that have run well for long enough.
+    pub fn settle(&mut self, now: Moment) {
+        for held in self.instances.values_mut() {
+            if held.entry.restarts > 0 && held.runs_well(now) {
+                held.entry.restarts = 0;
+                held.entry.last_failure = None;
+            }
+        }
+    }
+
+    fn with(&mut self, instance: InstanceId, change: impl FnOnce(&mut LocalInstance)) {
+        if let Some(held) = self.instances.get_mut(&instance) {
+            change(held);
+        }
+    }
+
+    fn with_run(
+        &mut self,
+        instance: InstanceId,
+        run: u64,
+        change: impl FnOnce(&mut LocalInstance),
+    ) {
+        self.with(instance, |held| {
+            if held.entry.runs == run {
+                change(held);
+            }
+        });
+    }
+
+    fn ended(&mut self, instance: InstanceId, run: u64, failure: Option<Failure>, now: Moment) {
+        let Some(held) = self.instances.get_mut(&instance) else {
+            return;
+        };
+        if held.entry.runs != run || held.condition == Condition::Idle {
+            return;
+        }
+        if let Some(port) = held.ended(failure, now) {
+            self.ports.release(port);
+        }
+    }
+
+    fn removed(&mut self, instance: InstanceId, is_gone: bool, now: Moment) {
+        if !is_gone {
+            self.with(instance, |held| {
+                held.work = None;
+                held.remove_again_at = Some(now.after(REMOVE_AGAIN_AFTER));
+            });
+            return;
+        }
+        let gone = self.instances.remove(&instance);
+        if let Some(port) = gone.and_then(|held| held.entry.port) {
+            self.ports.release(port);
+        }
+    }
+}
+
+impl LocalInstance {
+    /// True if it is laid out, and has no process and no task.
+    fn is_at_rest(&self) -> bool {
+        self.condition == Condition::Idle && self.work.is_none() && self.entry.is_laid_out
+    }
+
+    /// Forgets failures, so that the next start is like the first.
+    fn forgive(&mut self) {
+        self.entry.failure = None;
+        self.entry.last_failure = None;
+        self.entry.restarts = 0;
+        self.entry.needs_startup = true;
+        self.entry.has_served = false;
+        self.retry_at = None;
+        self.ports_lost = 0;
+    }
+
+    fn fail(&mut self, failure: Failure, had_run: bool, now: Moment) {
+        self.retry_after_backoff(had_run, now);
+        self.entry.failure = Some(failure);
+    }
+
+    fn retry_after_backoff(&mut self, had_run: bool, now: Moment) {
+        let delay = delay_before_restart(self.entry.restarts, had_run);
+        self.retry_at = Some(now.after(delay));
+    }
+
+    /// Counts an attempt after a failure as a restart.
+    fn count_retry(&mut self) {
+        if self.entry.failure.is_some() {
+            self.entry.restarts = self.entry.restarts.saturating_add(1);
+        }
+        self.retry_at = None;
+    }
+
+    fn runs_well(&self, now: Moment) -> bool {
+        match &self.condition {
+            Condition::Running { since, .. } => now.since(*since) >= WELL_AFTER,
+            Condition::Idle
+            | Condition::Starting(_)
+            | Condition::Failing { .. }
+            | Condition::Stopping { .. } => false,
+        }
+    }
+
+    fn laid_out(&mut self, outcome: Result<(), Failure>, now: Moment) {
+        self.work = None;
+        match outcome {
+            Ok(()) => {
+                self.entry.is_laid_out = true;
+                self.entry.needs_startup = true;
+                self.entry.failure = None;
+            }
+            Err(failure) if failure.code == FailureCode::Aborted => {}
+            Err(failure) => self.fail(failure, false, now),
+        }
+    }
+
+    fn launched(&mut self, outcome: Result<ProcessRecord, Failure>, now: Moment) {
+        self.work = None;
+        self.begin_anew_if_outgrown();
+        match outcome {
+            Ok(process) => {
+                self.entry.needs_startup = false;
+                self.entry.unready = None;
+                self.condition = Condition::Starting(process);
+            }
+            Err(failure) if failure.code == FailureCode::Aborted => {}
+            Err(failure) => self.fail(failure, false, now),
+        }
+    }
+
+    fn passed(&mut self, unready: Option<String>, now: Moment) {
+        if let Condition::Starting(process) = &self.condition {
+            self.entry.has_served = true;
+            self.entry.unready = unready;
+            self.condition = Condition::Running {
+                process: process.clone(),
+                since: now,
+            };
+            self.entry.last_failure = self.entry.failure.take();
+            self.ports_lost = 0;
+        }
+    }
+
+    /// Marks the process as failing, so that [`plan`](crate::instances::plan::plan) stops it.
+    fn check_failed(&mut self, failure: Failure) {
+        if let Condition::Starting(process) | Condition::Running { process, .. } = &self.condition {
+            self.condition = Condition::Failing {
+                process: process.clone(),
+                failure,
+            };
+        }
+    }
+
+    /// Records that the shim stopped the process. This is not a failure, just as if the heart had stopped it.
+    fn cut_off(&mut self) {
+        if let Condition::Starting(process) | Condition::Running { process, .. } = &self.condition {
+            self.condition = Condition::Stopping {
+                process: process.clone(),
+                kill_at: Moment(0),
+                reason: StopReason::NotWanted,
+            };
+        }
+    }
+
+    /// Its files are deleted, because the next start would exceed the limit again.
+    fn begin_anew_if_outgrown(&mut self) {
+        if std::mem::take(&mut self.is_outgrown) {
+            self.entry.is_laid_out = false;
+            self.entry.is_synced = false;
+            self.entry.needs_startup = true;
+        }
+    }
+
+    /// Returns the port that it gives up.
+    fn ended(&mut self, ended: Option<Failure>, now: Moment) -> Option<u16> {
+        let had_run = matches!(self.condition, Condition::Running { .. });
+        if self.runs_well(now) {
+            self.entry.restarts = 0;
+        }
+        self.begin_anew_if_outgrown();
+        let failure = match std::mem::replace(&mut self.condition, Condition::Idle) {
+            Condition::Stopping {
+                reason: StopReason::NotWanted,
+                ..
+            } => {
+                self.forgive();
+                self.entry.needs_startup = !self.entry.is_asleep || !self.entry.is_laid_out;
+                return None;
+            }
+            Condition::Stopping {
+                reason: StopReason::Failed(failure),
+                ..
+            }
+            | Condition::Failing { failure, .. } => failure,
+            Condition::Idle | Condition::Starting(_) | Condition::Running { .. } => {
+                let Some(ended) = ended else {
+                    // Without a failure, the next start is not a restart.
+                    self.retry_after_backoff(had_run, now);
+                    return None;
+                };
+                ended
+            }
+        };
+        if failure.code != FailureCode::PortTaken {
+            self.fail(failure, had_run, now);
+            return None;
+        }
+        self.ports_lost += 1;
+        if self.ports_lost >= PORT_TRIES {
+            self.ports_lost = 0;
+            self.fail(failure, false, now);
+        }
+        self.entry.port.take()
+    }
+}
+
+#[cfg(test)]
+mod tests;

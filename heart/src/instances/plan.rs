@@ -1,0 +1,170 @@
+//! Decides what to do next, by comparing what should run with what is running. Pure, and safe to repeat.
+//!
+//! [`plan`] compares the [`Assignment`] with the [`Local`], and lists [`HeartAction`]s. It has no memory: `Local`
+//! shows which actions are being carried out, so they are not listed again, while lost ones are listed again at the
+//! next tick.
+
+use std::collections::BTreeMap;
+
+use common::assignment::{AssignedInstance, Assignment, BuildState};
+use common::id::{InstanceId, JobId};
+use common::instance::InstanceGoal;
+use common::time::Span;
+
+use super::local::{Condition, FENCE_GRACE, Fence, KILL_MARGIN, Local, LocalInstance, Work};
+use crate::builds::build::is_final;
+use crate::machine::clock::Moment;
+
+/// An action that is due.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HeartAction {
+    /// Lay out the instance: fetch, unpack and copy its package.
+    LayOut(InstanceId),
+    /// Run the startup commands if they are due, then start the process.
+    Launch(InstanceId),
+    /// Cancel the instance's task.
+    GiveUp(InstanceId),
+    /// Ask the process to end.
+    Stop(InstanceId),
+    /// Kill what is left of the process.
+    Kill(InstanceId),
+    /// Delete the instance's directory and forget it.
+    Remove(InstanceId),
+    /// Start a build.
+    Build(JobId),
+    /// Cancel a running build.
+    AbortBuild(JobId),
+    /// Forget a build that has ended.
+    ForgetBuild(JobId),
+}
+
+/// The state that an instance should have now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum DesiredState {
+    /// Removed completely.
+    Gone,
+    /// On disk, without a process.
+    LaidOut,
+    /// Running.
+    Running,
+}
+
+/// Lists what to do, ordered by ID, first for instances and then for builds.
+#[must_use]
+pub fn plan(assignment: &Assignment, local: &Local, now: Moment) -> Vec<HeartAction> {
+    let assigned: BTreeMap<InstanceId, &AssignedInstance> = assignment
+        .instances
+        .iter()
+        .map(|instance| (instance.id, instance))
+        .collect();
+    let instances = local.instances.iter().filter_map(|(id, held)| {
+        let wish = wish(assigned.get(id).copied(), held, local.fence);
+        plan_instance(*id, held, wish, now)
+    });
+    instances.chain(plan_builds(assignment, local)).collect()
+}
+
+/// When the heart itself kills a process that is told to end at `now`.
+#[must_use]
+pub fn kill_at(assignment: &Assignment, local: &Local, id: InstanceId, now: Moment) -> Moment {
+    let is_exclusive = assignment
+        .instances
+        .iter()
+        .any(|assigned| assigned.id == id && assigned.exclusive);
+    if is_exclusive && local.fence == Fence::Closed {
+        return now.after(FENCE_GRACE);
+    }
+    let grace = local
+        .instances
+        .get(&id)
+        .map_or(Span(0), |held| held.entry.grace);
+    now.after(grace).after(KILL_MARGIN)
+}
+
+fn wish(assigned: Option<&AssignedInstance>, held: &LocalInstance, fence: Fence) -> DesiredState {
+    let Some(assigned) = assigned else {
+        return DesiredState::Gone;
+    };
+    if assigned.package.digest != held.entry.package.digest {
+        return DesiredState::Gone;
+    }
+    let is_allowed = match fence {
+        Fence::Open => true,
+        Fence::Unconfirmed => held.condition != Condition::Idle,
+        Fence::Closed => false,
+    };
+    match assigned.goal {
+        InstanceGoal::Registered => DesiredState::LaidOut,
+        InstanceGoal::Running if held.stays_asleep() => DesiredState::LaidOut,
+        InstanceGoal::Running if assigned.exclusive && !is_allowed => DesiredState::LaidOut,
+        InstanceGoal::Running => DesiredState::Running,
+    }
+}
+
+fn plan_instance(
+    id: InstanceId,
+    held: &LocalInstance,
+    wish: DesiredState,
+    now: Moment,
+) -> Option<HeartAction> {
+    if let Some(work) = held.work {
+        let is_wanted = match work {
+            Work::LayingOut => wish != DesiredState::Gone,
+            Work::Launching => wish == DesiredState::Running,
+            Work::GivingUp | Work::Removing => true,
+        };
+        return (!is_wanted).then_some(HeartAction::GiveUp(id));
+    }
+    match (&held.condition, wish) {
+        (Condition::Stopping { kill_at, .. }, _) => {
+            (*kill_at <= now).then_some(HeartAction::Kill(id))
+        }
+        (Condition::Failing { .. }, _)
+        | (
+            Condition::Starting(_) | Condition::Running { .. },
+            DesiredState::Gone | DesiredState::LaidOut,
+        ) => Some(HeartAction::Stop(id)),
+        (Condition::Starting(_) | Condition::Running { .. }, DesiredState::Running) => None,
+        (Condition::Idle, _) if !held.is_due(now) && wish != DesiredState::Gone => None,
+        (Condition::Idle, DesiredState::Gone) => {
+            held.is_removable(now).then_some(HeartAction::Remove(id))
+        }
+        (Condition::Idle, DesiredState::LaidOut | DesiredState::Running)
+            if !held.entry.is_laid_out =>
+        {
+            Some(HeartAction::LayOut(id))
+        }
+        (Condition::Idle, DesiredState::LaidOut) => None,
+        (Condition::Idle, DesiredState::Running) => Some(HeartAction::Launch(id)),
+    }
+}
+
+fn plan_builds<'a>(
+    assignment: &'a Assignment,
+    local: &'a Local,
+) -> impl Iterator<Item = HeartAction> + 'a {
+    let begin = assignment
+        .builds
+        .iter()
+        .filter(|build| {
+            // A deployment's job first has a build and later release commands, perhaps on the same node.
+            let held = local.builds.get(&build.job);
+            held.is_none_or(|held| held.is_release != build.is_release && is_final(&held.state))
+        })
+        .map(|build| HeartAction::Build(build.job));
+    let end = local.builds.iter().filter_map(|(job, held)| {
+        let is_assigned = assignment.builds.iter().any(|build| build.job == *job);
+        match held.state {
+            _ if is_assigned => None,
+            BuildState::Running if held.is_aborted => None,
+            BuildState::Running => Some(HeartAction::AbortBuild(*job)),
+            BuildState::Succeeded { .. } | BuildState::Failed { .. } => {
+                Some(HeartAction::ForgetBuild(*job))
+            }
+        }
+    });
+    begin.chain(end)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,468 @@
+//! Plans sandboxes with the features of this node, which are tested once, when the heart starts.
+
+pub(crate) mod system;
+
+use std::collections::BTreeMap;
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+
+use common::application::{Limits, StopSignal};
+use common::assignment::{self, Isolation};
+use common::id::{ApplicationId, InstanceId};
+use common::instance::{Failure, FailureCode};
+use common::time::Span;
+use host::{own, remove_if_present};
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::process::geteuid;
+use serde::{Deserialize, Serialize};
+
+use crate::config::{self, Config, HostDirectory};
+use crate::failure::failure;
+use crate::machine::directories::{Directories, LAYER_FILES, WorkDirectory};
+use crate::machine::processes::ProcessIdentity;
+use crate::process::shim::{LogLimits, Secrets, Spawner, Specification, Started};
+use crate::sandbox::build::SITE;
+use crate::sandbox::group::Groups;
+use crate::sandbox::{Files, LAYER_WORK, Mount, PLATFORM, Priority, Sandbox, own_all, quota};
+
+/// Directories for temporary files; the last one is where Debian's PHP stores sessions.
+const TEMPORARY: [&str; 3] = ["/tmp", "/var/tmp", "/var/lib/php/sessions"];
+
+/// `ENOSPC`, the error number for a full disk.
+const NO_SPACE: i32 = 28;
+
+/// A program that does nothing.
+const NOTHING: &str = "true";
+
+/// Plans sandboxes.
+#[derive(Debug)]
+pub(crate) struct SandboxPlanner {
+    directories: Directories,
+    pm: PathBuf,
+    settings: config::SandboxSettings,
+    /// How an application's files get into its sandbox.
+    files: assignment::Files,
+    groups: Option<Groups>,
+    /// Whether the file system enforces disk quotas.
+    has_quotas: bool,
+    lacks: Vec<String>,
+}
+
+/// What the tests of the node need.
+#[derive(Debug)]
+pub(crate) struct Survey<'a> {
+    /// The heart's configuration.
+    pub(crate) config: &'a Config,
+    /// Starts the test process.
+    pub(crate) spawner: &'a Spawner,
+}
+
+/// The run that needs a sandbox.
+#[derive(Debug)]
+pub(crate) struct SandboxInputs<'a> {
+    /// The application of the run.
+    pub(crate) application: ApplicationId,
+    /// Where the processes see their package.
+    pub(crate) home: &'a str,
+    /// The heart's directory for the run.
+    pub(crate) directory: &'a WorkDirectory,
+    /// A name that no other run of this heart has.
+    pub(crate) run: String,
+    /// The limits in the manifest.
+    pub(crate) limits: Limits,
+    /// Its share of a busy processor.
+    pub(crate) priority: Priority,
+    /// Additional mounts.
+    pub(crate) mounts: Vec<Mount>,
+}
+
+/// An ordinary sandbox for measurements. Its files are created below the heart's directory.
+///
+/// # Errors
+/// Says which feature this machine lacks.
+pub fn sample(config: &Config, spawner: &Spawner) -> Result<Sandbox, String> {
+    let survey = Survey { config, spawner };
+    let planner = survey.planner()?;
+    if planner.files == assignment::Files::Shared {
+        return Err(planner.lacks.join("; "));
+    }
+    planner.sample().map_err(|error| error.to_string())?
+}
+
+/// The reason why there are no sandboxes for ordinary users of Ubuntu 24.04 and later.
+fn blocked_by_apparmor() -> Option<String> {
+    let setting =
+        fs::read_to_string("/proc/sys/kernel/apparmor_restrict_unprivileged_userns").ok()?;
+    (setting.trim() == "1" && !geteuid().is_root()).then(|| {
+        "AppArmor forbids user namespaces; the package of Paasmaker has a profile that allows them for /usr/bin/pm".to_owned()
+    })
+}
+
+/// A record that such sandboxes could be built since the machine was booted.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Proof {
+    boot_id: String,
+    files: assignment::Files,
+}
+
+impl Proof {
+    fn of(files: assignment::Files) -> io::Result<Self> {
+        let boot_id = ProcessIdentity::current()?.boot_id;
+        Ok(Self { boot_id, files })
+    }
+}
+
+impl Survey<'_> {
+    /// Tests what this node can do; blocks. An error says why applications cannot be isolated, if the configuration
+    /// requires it.
+    pub(crate) fn planner(&self) -> Result<SandboxPlanner, String> {
+        let settings = self.config.sandboxes.clone();
+        let mut planner = SandboxPlanner {
+            directories: Directories::new(self.config.data_dir.clone()),
+            pm: self.config.shim_program.clone(),
+            files: assignment::Files::Shared,
+            groups: None,
+            has_quotas: false,
+            lacks: Vec::new(),
+            settings,
+        };
+        if planner.settings.isolation == config::Isolation::None {
+            return Ok(planner);
+        }
+        match Groups::prepare(&self.config.data_dir) {
+            Ok(groups) => {
+                let lack = |controller| {
+                    format!(
+                        "`limits.{controller}` is not enforced: the kernel does not offer this cgroup controller"
+                    )
+                };
+                planner
+                    .lacks
+                    .extend(groups.missing_controllers().into_iter().map(lack));
+                planner.groups = Some(groups);
+            }
+            Err(reason) => planner
+                .lacks
+                .push(format!("limits are not enforced: {reason}")),
+        }
+        if !geteuid().is_root() {
+            let text = "applications run as the agent's user, because the agent is not root";
+            planner.lacks.push(text.to_owned());
+        } else {
+            match self.has_quotas() {
+                Ok(has_quotas) => planner.has_quotas = has_quotas,
+                Err(error) => planner.lacks.push(format!(
+                    "disk space is measured, but not limited by quotas: {error}"
+                )),
+            }
+        }
+        let mut reasons = Vec::new();
+        for files in [assignment::Files::Layered, assignment::Files::Copied] {
+            planner.files = files;
+            match self.try_out(&planner) {
+                Ok(()) => {
+                    let lack =
+                        |reason| format!("each instance has a copy of its package: {reason}");
+                    planner.lacks.extend(reasons.into_iter().map(lack));
+                    return Ok(planner);
+                }
+                Err(reason) => reasons.push(reason),
+            }
+        }
+        planner.files = assignment::Files::Shared;
+        let reason = blocked_by_apparmor()
+            .or_else(|| reasons.pop())
+            .unwrap_or_default();
+        if planner.settings.isolation == config::Isolation::Require {
+            return Err(reason);
+        }
+        let text = "applications can see the files and processes of each other and of this machine";
+        planner.lacks.push(format!("{text}: {reason}"));
+        Ok(planner)
+    }
+
+    fn has_quotas(&self) -> io::Result<bool> {
+        let empty = self.config.data_dir.join(SITE);
+        fs::create_dir_all(&empty)?;
+        quota::works(&self.config.data_dir, &empty)
+    }
+
+    /// Runs a program that does nothing in an ordinary sandbox.
+    ///
+    /// If it worked before in this boot, it still does: the failure is temporary, and must not cost instances their
+    /// sandboxes. A full disk says nothing about what the machine can do, so then a success from an earlier boot is
+    /// enough too.
+    fn try_out(&self, planner: &SandboxPlanner) -> Result<(), String> {
+        let directory = planner.directories.trial();
+        let proof = planner.directories.proof();
+        let proven = Proof::of(planner.files).map_err(|error| error.to_string())?;
+        let tried = self
+            .run_in(planner)
+            .unwrap_or_else(|error| Err(error.to_string()));
+        if let Err(error) = remove_if_present(directory.root()) {
+            tracing::warn!(%error, "could not remove the files of the sandbox test");
+        }
+        let known = fs::read(&proof).ok();
+        let known = known.and_then(|text| serde_json::from_slice::<Proof>(&text).ok());
+        let is_known = |reason: &str| {
+            let full = io::Error::from_raw_os_error(NO_SPACE).to_string();
+            known.as_ref().is_some_and(|known| {
+                known == &proven || (known.files == proven.files && reason.contains(&full))
+            })
+        };
+        match tried {
+            Err(reason) if is_known(&reason) => {
+                tracing::warn!(
+                    reason,
+                    "could not test the sandbox: using sandboxes anyway, because an earlier test succeeded"
+                );
+                Ok(())
+            }
+            Ok(()) if known.as_ref() != Some(&proven) => {
+                let written = serde_json::to_vec(&proven).map_err(io::Error::from);
+                if let Err(error) = written.and_then(|text| fs::write(&proof, text)) {
+                    tracing::warn!(%error, "could not record that the sandbox test succeeded");
+                }
+                Ok(())
+            }
+            tried => tried,
+        }
+    }
+
+    fn run_in(&self, planner: &SandboxPlanner) -> io::Result<Result<(), String>> {
+        let directory = planner.directories.trial();
+        let sandbox = match planner.sample()? {
+            Ok(sandbox) => sandbox,
+            Err(reason) => return Ok(Err(reason)),
+        };
+        let specification = Specification {
+            instance: InstanceId(0),
+            arguments: vec![NOTHING.to_owned()],
+            environment: BTreeMap::new(),
+            directory: common::application::HOME.into(),
+            secrets: Secrets::default(),
+            streams: None,
+            stop_signal: StopSignal::Kill,
+            grace: Span(0),
+            log_directory: directory.log(),
+            log_limits: LogLimits::default(),
+            lease: None,
+            sandbox: Some(sandbox),
+        };
+        let order = specification.write(&directory.run())?;
+        match self.spawner.spawn(&order) {
+            Ok(Started::Running(record)) => {
+                if let Some(shim) = record.shim.open_pidfd()? {
+                    poll(&mut [PollFd::new(&shim, PollFlags::IN)], None)?;
+                }
+                Ok(Ok(()))
+            }
+            Ok(Started::Failed { message }) => Ok(Err(message)),
+            Err(error) => Ok(Err(host::error_chain(&error))),
+        }
+    }
+}
+
+impl SandboxPlanner {
+    /// A planner for a node without sandboxes.
+    #[cfg(test)]
+    pub(crate) fn idle(config: &Config) -> Self {
+        Self {
+            directories: Directories::new(config.data_dir.clone()),
+            pm: config.shim_program.clone(),
+            settings: config.sandboxes.clone(),
+            files: assignment::Files::Shared,
+            groups: None,
+            has_quotas: false,
+            lacks: Vec::new(),
+        }
+    }
+
+    /// A sandbox of no application, with every feature of an ordinary one. The inner error is a sentence for people.
+    fn sample(&self) -> io::Result<Result<Sandbox, String>> {
+        let directory = self.directories.trial();
+        remove_if_present(directory.root())?;
+        fs::create_dir_all(self.directories.root().join(SITE))?;
+        fs::create_dir_all(directory.tree())?;
+        fs::create_dir_all(directory.code())?;
+        let user = geteuid().is_root().then(|| *self.settings.users.start());
+        self.make_layer(&directory, user)?;
+        self.make_writable(&directory, user)?;
+        let inputs = SandboxInputs {
+            application: ApplicationId(0),
+            home: common::application::HOME,
+            directory: &directory,
+            run: "trial".to_owned(),
+            limits: Limits::default(),
+            priority: Priority::Serving,
+            mounts: Vec::new(),
+        };
+        Ok(self.plan(inputs).map_err(|failure| failure.message))
+    }
+
+    /// How this node isolates applications, for the cluster.
+    pub(crate) fn isolation(&self) -> Isolation {
+        let has_sandboxes = self.files != assignment::Files::Shared;
+        let groups = self.groups.as_ref().filter(|_| has_sandboxes);
+        Isolation {
+            files: self.files,
+            has_users: has_sandboxes && geteuid().is_root(),
+            control_groups: groups.map(Groups::version),
+            has_quotas: self.has_quotas && self.has_layers(),
+            lacks: self.lacks.clone(),
+        }
+    }
+
+    /// True if the package of an instance is unpacked in a way that this node can use with its current configuration.
+    pub(crate) fn can_use(&self, directory: &WorkDirectory, application: ApplicationId) -> bool {
+        if directory.code().is_dir() {
+            return true;
+        }
+        let user = self.user(application).ok().flatten();
+        let user = user.unwrap_or_else(|| geteuid().as_raw());
+        let owner = fs::metadata(directory.tree()).map(|tree| tree.uid());
+        self.has_layers() && directory.layer().is_dir() && owner.is_ok_and(|owner| owner == user)
+    }
+
+    /// True if instances share one copy of their package.
+    pub(crate) fn has_layers(&self) -> bool {
+        self.files == assignment::Files::Layered
+    }
+
+    /// The owner of an application's files; none if the heart cannot change owners.
+    pub(crate) fn user(&self, application: ApplicationId) -> Result<Option<u32>, Failure> {
+        if self.files == assignment::Files::Shared || !geteuid().is_root() {
+            return Ok(None);
+        }
+        let users = &self.settings.users;
+        let number = u32::try_from(application.0).ok();
+        let user = number.and_then(|number| users.start().checked_add(number));
+        user.filter(|user| users.contains(user)).map(Some).ok_or_else(|| {
+            let text = format!(
+                "`application_users` in paasmaker.yml ({}-{}) has no user ID for the application: widen the range",
+                users.start(),
+                users.end()
+            );
+            failure(FailureCode::LaunchFailed, text)
+        })
+    }
+
+    /// Where processes with a sandbox see the package; none on a node without sandboxes.
+    pub(crate) fn home<'a>(&self, wanted: Option<&'a str>) -> Option<&'a str> {
+        wanted.filter(|_| self.files != assignment::Files::Shared)
+    }
+
+    /// The limits of an instance: those of its manifest, then the defaults of the node.
+    pub(crate) fn limits(&self, told: Limits) -> Limits {
+        told.or(self.settings.limits)
+    }
+
+    /// Plans the sandbox of a run, on a node that has sandboxes.
+    pub(crate) fn plan(&self, inputs: SandboxInputs<'_>) -> Result<Sandbox, Failure> {
+        let directory = inputs.directory;
+        let heart = self.directories.root();
+        let relative = |path: PathBuf| path.strip_prefix(heart).map(Path::to_owned).unwrap_or(path);
+        let files = match directory.layer().is_dir() && self.has_layers() {
+            true => Files::Layered {
+                tree: relative(directory.tree()),
+                layer: relative(directory.layer()),
+            },
+            false => Files::Own(relative(directory.code())),
+        };
+        let quota = match &files {
+            Files::Layered { .. } if self.has_quotas => {
+                let layer = directory.layer();
+                // The first one has the project's number, so it is the one that the application cannot change.
+                let changed = [LAYER_WORK, LAYER_FILES].map(|name| layer.join(name));
+                changed.into_iter().chain([directory.temporary()]).collect()
+            }
+            _ => Vec::new(),
+        };
+        let mut mounts: Vec<Mount> = system::mounts().collect();
+        let platform = Path::new(PLATFORM);
+        mounts.push(Mount::read(&self.pm, platform.join("pm")));
+        if directory.commands().is_dir() {
+            mounts.push(Mount::read(directory.commands(), platform.join("bin")));
+        }
+        mounts.extend(inputs.mounts);
+        let places = TEMPORARY.iter().filter(|place| Path::new(place).is_dir());
+        mounts.extend(places.map(|place| Mount::write(directory.temporary(), place)));
+        for host in &self.settings.host_directories {
+            let HostDirectory { path, is_writable } = host;
+            if path.exists() {
+                mounts.push(Mount {
+                    is_writable: *is_writable,
+                    ..system::seen(path.clone())
+                });
+            }
+        }
+        Ok(Sandbox {
+            beside: None,
+            image: None,
+            users: None,
+            network: None,
+            kept: None,
+            heart: heart.to_owned(),
+            home: inputs.home.into(),
+            files,
+            user: self.user(inputs.application)?,
+            mounts,
+            hidden: self.settings.hidden.clone(),
+            limits: inputs.limits,
+            group: self
+                .groups
+                .as_ref()
+                .map(|groups| groups.group(inputs.priority, &inputs.run)),
+            quota,
+        })
+    }
+
+    /// Creates the layer for the instance's changes.
+    pub(crate) fn make_layer(
+        &self,
+        directory: &WorkDirectory,
+        user: Option<u32>,
+    ) -> io::Result<()> {
+        let partial = directory.partial_layer();
+        for stale in [&partial, &directory.layer()] {
+            remove_if_present(stale)?;
+        }
+        for name in [LAYER_FILES, LAYER_WORK] {
+            fs::create_dir_all(partial.join(name))?;
+        }
+        // It replaces the tree's root directory, so it needs the same mode.
+        let files = partial.join(LAYER_FILES);
+        fs::set_permissions(&files, fs::metadata(directory.tree())?.permissions())?;
+        own(&files, user)?;
+        fs::rename(partial, directory.layer())
+    }
+
+    /// Creates the directory that is `/tmp` inside, and gives a copy of the package to the application's user.
+    pub(crate) fn make_writable(
+        &self,
+        directory: &WorkDirectory,
+        user: Option<u32>,
+    ) -> io::Result<()> {
+        let temporary = directory.temporary();
+        fs::create_dir_all(&temporary)?;
+        // The usual mode of `/tmp`.
+        fs::set_permissions(&temporary, Permissions::from_mode(0o1777))?;
+        own(&temporary, user)?;
+        // If it was unpacked when the node had no sandboxes, the copy belongs to the heart.
+        let code = directory.code();
+        if code.is_dir() {
+            own_all(&code, user)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Removes control groups whose shims were killed.
+    pub(crate) fn sweep(&self) {
+        if let Some(groups) = &self.groups {
+            groups.sweep();
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! The parts of a node that every application sees: its system, and toolchains in private directories.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+use std::{env, fs};
+
+use crate::runtimes;
+use crate::sandbox::{Mount, NODE_SETTINGS, SETTINGS};
+
+/// The node's system, without `/home`, `/root`, `/run`, `/srv`, `/tmp` and `/var`.
+const SYSTEM: [&str; 13] = [
+    "/usr",
+    "/bin",
+    "/sbin",
+    "/lib",
+    "/lib32",
+    "/lib64",
+    "/libx32",
+    "/nix",
+    "/gnu",
+    // The target of SUSE's `/etc/ssl/certs`.
+    "/var/lib/ca-certificates",
+    "/var/cache/fontconfig",
+    // Where Debian's `gem install` writes gems, and TeX its formats.
+    "/var/lib/gems",
+    "/var/lib/texmf",
+];
+
+/// Its entries are mounted one by one, so that an application can have its own directory there.
+const ADDED: &str = "/opt";
+
+/// Where to look for programs, which may be links to other directories.
+const PROGRAMS: [&str; 2] = ["/usr/local/bin", "/usr/bin"];
+
+/// Often a link into the directory of the node's resolver, which has other files that it needs.
+const NAME_SERVERS: &str = "/etc/resolv.conf";
+
+/// Toolchains outside of the system. They are searched once, because an agent also looks for runtimes only when it
+/// starts.
+static TOOLCHAINS: LazyLock<BTreeSet<PathBuf>> = LazyLock::new(|| {
+    let linked = PROGRAMS
+        .iter()
+        .flat_map(|directory| fs::read_dir(directory).into_iter().flatten().flatten())
+        .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_symlink()))
+        .filter_map(|entry| fs::canonicalize(entry.path()).ok());
+    let homes: Vec<PathBuf> = env::home_dir().into_iter().collect();
+    let outside = linked.filter(|program| !is_system(program));
+    let linked = outside.map(|program| match toolchain(&program, &homes) {
+        // A user's project may have a `bin` too.
+        prefix if prefix.join("lib").is_dir() && !prefix.join(".git").exists() => prefix,
+        _ => program,
+    });
+    let installed = runtimes::programs().filter(|program| !is_system(program));
+    let installed = installed.map(|program| toolchain(&program, &homes));
+    linked.chain(installed).collect()
+});
+
+/// What every sandbox shows.
+pub(super) fn mounts() -> impl Iterator<Item = Mount> {
+    let added = fs::read_dir(ADDED).into_iter().flatten().flatten();
+    let fixed = SYSTEM.iter().map(PathBuf::from);
+    let all = fixed.chain(added.map(|entry| entry.path()));
+    let all = all.chain(name_servers()).chain(TOOLCHAINS.iter().cloned());
+    let all = all.filter(|path| path.symlink_metadata().is_ok());
+    let settings = Mount::read(SETTINGS, NODE_SETTINGS);
+    all.map(seen).chain([settings])
+}
+
+/// A read-only mount at the same path. A link stays a link if its target is in the system, which is mounted too.
+pub(super) fn seen(path: PathBuf) -> Mount {
+    match fs::canonicalize(&path) {
+        Ok(target) if path.is_symlink() && !is_system(&target) => Mount::read(target, path),
+        _ => Mount::as_it_is(path),
+    }
+}
+
+fn is_system(path: &Path) -> bool {
+    path.starts_with(ADDED)
+        || path.starts_with(SETTINGS)
+        || SYSTEM.iter().any(|system| path.starts_with(system))
+}
+
+/// The directory of the resolver's file, because the file is replaced when the machine changes networks. But never all
+/// of `/run`, whose sockets give access to everything.
+fn name_servers() -> Option<PathBuf> {
+    let place = fs::canonicalize(NAME_SERVERS).ok()?;
+    if is_system(&place) {
+        return None;
+    }
+    let directory = place.parent()?;
+    let is_own = directory.components().count() > 2;
+    Some(if is_own { directory.to_owned() } else { place })
+}
+
+/// The directory in which a program was installed, which contains its `bin`. Only the program itself if that directory
+/// is a home, or has more than programs.
+fn toolchain(program: &Path, homes: &[PathBuf]) -> PathBuf {
+    let bin = program.parent().filter(|bin| bin.ends_with("bin"));
+    let Some(prefix) = bin.and_then(Path::parent) else {
+        return program.to_owned();
+    };
+    let is_home = homes.iter().any(|home| home == prefix) || prefix.components().count() < 4;
+    match is_home || prefix.ends_with(".local") {
+        true => program.to_owned(),
+        false => prefix.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nothing_of_a_home_is_let_in_but_the_toolchain() {
+        let homes = [PathBuf::from("/root")];
+        for (program, expected) in [
+            (
+                "/root/.pyenv/versions/3.11.7/bin/python3.11",
+                "/root/.pyenv/versions/3.11.7",
+            ),
+            ("/root/bin/tool", "/root/bin/tool"),
+            ("/home/ada/bin/tool", "/home/ada/bin/tool"),
+            ("/home/ada/.local/bin/uv", "/home/ada/.local/bin/uv"),
+            ("/home/ada/tool", "/home/ada/tool"),
+            ("/srv/node/v20/bin/node", "/srv/node/v20"),
+        ] {
+            assert_eq!(toolchain(Path::new(program), &homes), Path::new(expected));
+        }
+    }
+
+    #[test]
+    fn system_is_let_in_and_private_directories_are_not() {
+        let seen: BTreeSet<PathBuf> = mounts().map(|one| one.inside).collect();
+
+        assert!(seen.contains(Path::new("/usr")) && seen.contains(Path::new(NODE_SETTINGS)));
+        for private in ["/", "/root", "/home", "/run", "/tmp", "/var", "/opt"] {
+            assert!(!seen.contains(Path::new(private)), "{private}");
+        }
+    }
+}

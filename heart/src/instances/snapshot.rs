@@ -1,0 +1,134 @@
+//! What runs on this node, as shown to pacemakers, users and metrics.
+
+use std::collections::BTreeMap;
+
+use common::assignment::{Assignment, BuildReport, InstanceReport, Usage};
+use common::id::{Generation, InstanceId};
+use common::instance::{InstanceGoal, InstanceState};
+use common::time::Span;
+
+use super::local::{Condition, Local, LocalInstance, StopReason, Work};
+
+/// The state that the main loop publishes.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Snapshot {
+    /// The assignment's cluster; empty if it has none, or if there is no assignment.
+    pub(crate) cluster: String,
+    /// The TTL in the assignment; zero if it has none.
+    pub(crate) node_ttl: Span,
+    pub(crate) assignment: Generation,
+    pub(crate) instances: Vec<InstanceReport>,
+    pub(crate) builds: Vec<BuildReport>,
+}
+
+impl Snapshot {
+    /// Converts the internal state.
+    pub(crate) fn of(assignment: Option<&Assignment>, local: &Local) -> Self {
+        let goals: BTreeMap<InstanceId, InstanceGoal> = assignment
+            .iter()
+            .flat_map(|assignment| &assignment.instances)
+            .map(|assigned| (assigned.id, assigned.goal))
+            .collect();
+        Self {
+            cluster: assignment.map_or_else(String::new, |held| held.cluster.clone()),
+            node_ttl: assignment.map_or(Span(0), |held| held.node_ttl),
+            assignment: assignment.map_or(Generation(0), |held| held.generation),
+            instances: local
+                .instances
+                .iter()
+                .map(|(id, held)| instance_report(*id, held, goals.get(id).copied()))
+                .collect(),
+            builds: local
+                .builds
+                .iter()
+                .map(|(job, build)| BuildReport {
+                    job: *job,
+                    is_release: build.is_release,
+                    state: build.state.clone(),
+                })
+                .collect(),
+        }
+    }
+}
+
+fn instance_report(
+    id: InstanceId,
+    held: &LocalInstance,
+    goal: Option<InstanceGoal>,
+) -> InstanceReport {
+    let state = state(held, goal);
+    let failure = match state {
+        // Users still want to know why an instance failed while it is being removed.
+        InstanceState::Failed | InstanceState::Stopping | InstanceState::Stopped => held.failure(),
+        InstanceState::Running => held.entry.last_failure.as_ref(),
+        _ => None,
+    };
+    InstanceReport {
+        id,
+        state,
+        port: held.entry.port,
+        pid: held
+            .condition
+            .process()
+            .map(|process| process.application.pid),
+        restarts: held.entry.restarts,
+        failure: failure.cloned(),
+        unready: (state == InstanceState::Running)
+            .then(|| held.entry.unready.clone())
+            .flatten(),
+        // The reporter adds the usage (`sandbox::Watched`), because it changes constantly.
+        usage: None,
+    }
+}
+
+/// The state that pacemakers and users see.
+fn state(held: &LocalInstance, goal: Option<InstanceGoal>) -> InstanceState {
+    if held.entry.is_asleep && goal == Some(InstanceGoal::Running) {
+        return InstanceState::Running;
+    }
+    match held.work {
+        Some(Work::LayingOut) => return InstanceState::Allocated,
+        // Startup commands are part of the registration.
+        Some(Work::Launching) if held.entry.needs_startup => return InstanceState::Registered,
+        Some(Work::Launching) => return InstanceState::Starting,
+        Some(Work::GivingUp) => return InstanceState::Stopping,
+        Some(Work::Removing) => return InstanceState::Stopped,
+        None => {}
+    }
+    match &held.condition {
+        // Hide that other processes listen on the first ports, because another port is tried.
+        Condition::Starting(_) => InstanceState::Starting,
+        _ if held.tries_another_port() => InstanceState::Starting,
+        Condition::Running { .. } => InstanceState::Running,
+        Condition::Failing { .. } => InstanceState::Failed,
+        Condition::Stopping {
+            reason: StopReason::Failed(_),
+            ..
+        } => InstanceState::Failed,
+        Condition::Stopping { .. } => InstanceState::Stopping,
+        Condition::Idle => idle_state(held, goal),
+    }
+}
+
+fn idle_state(held: &LocalInstance, goal: Option<InstanceGoal>) -> InstanceState {
+    let is_wanted = match goal {
+        Some(InstanceGoal::Running) => true,
+        Some(InstanceGoal::Registered) => !held.entry.is_laid_out,
+        None => false,
+    };
+    if held.entry.failure.is_some() && is_wanted {
+        InstanceState::Failed
+    } else if goal.is_none() || held.entry.runs > 0 {
+        InstanceState::Stopped
+    } else if held.entry.is_laid_out {
+        InstanceState::Registered
+    } else {
+        InstanceState::Allocated
+    }
+}
+
+/// What each instance uses.
+pub(crate) type Usages = BTreeMap<InstanceId, Usage>;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,424 @@
+//! The main loop: compares what should run with what is running, and acts.
+//!
+//! ```text
+//! assignment ─┐                 ┌─► journal
+//! events ─────┼─► Local ─► plan ┼─► tasks (execute, build) ──► events
+//! deadlines ──┘                 └─► snapshot ──► reports
+//! ```
+//! [`Sync`] owns the [`Local`], and only it may change that. It never waits for a process, a pacemaker or a disk:
+//! tasks do, and report by events.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use common::assignment::{AssignedInstance, Assignment};
+use common::digest::Digest;
+use common::id::{InstanceId, JobId};
+use common::time::Span;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio_util::sync::CancellationToken;
+
+use super::execute::{Executor, Launch};
+use super::local::journal::Journal;
+use super::local::{Event, Fence, Local};
+use super::plan::{self, HeartAction};
+use super::snapshot::Snapshot;
+use crate::cluster::contact::{Contact, FenceRule};
+use crate::crash_point::CrashPoint;
+use crate::machine::clock::{Clock, Moment};
+use crate::machine::ports;
+use crate::process::runs;
+use crate::process::shim::ProcessRecord;
+
+/// How many events to apply before planning again, so that a burst needs only one plan.
+const EVENTS_PER_TICK: usize = 256;
+
+/// How long after creating a directory to flush it to disk. The delay keeps this out of the way of starting instances,
+/// and combines several directories, because it flushes the whole file system.
+const HOUSEKEEPING_AFTER: Span = Span::seconds(5);
+
+/// How often to run if nothing changes, because kept logs expire.
+const HOUSEKEEPING_EVERY: Span = Span::seconds(60 * 60);
+
+/// A request to keep an instance awake, and the sender for whether it runs.
+pub(crate) type WakeRequest = (InstanceId, oneshot::Sender<bool>);
+
+/// The state of the main loop.
+#[derive(Debug)]
+pub(crate) struct Sync {
+    pub(crate) local: Local,
+    pub(crate) journal: Journal,
+    pub(crate) executor: Executor,
+    pub(crate) boot_id: String,
+    pub(crate) clock: Clock,
+    pub(crate) contact: Arc<Contact>,
+    pub(crate) fence: FenceRule,
+    pub(crate) assignments: watch::Receiver<Option<Arc<Assignment>>>,
+    pub(crate) events: mpsc::Receiver<Event>,
+    pub(crate) wake_requests: mpsc::Receiver<WakeRequest>,
+
+    pub(crate) snapshot: watch::Sender<Snapshot>,
+    pub(crate) work: BTreeMap<InstanceId, CancellationToken>,
+    pub(crate) builds: BTreeMap<JobId, CancellationToken>,
+    pub(crate) housekeeping: Housekeeping,
+    pub(crate) pause: CancellationToken,
+}
+
+/// When to flush directories to disk and remove unused packages.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Housekeeping {
+    due: Option<Moment>,
+    is_running: bool,
+}
+
+impl Housekeeping {
+    /// Schedules it after a short delay, unless it is already due earlier.
+    fn plan(&mut self, now: Moment) {
+        self.plan_after(HOUSEKEEPING_AFTER, now);
+    }
+
+    fn plan_after(&mut self, span: Span, now: Moment) {
+        let at = now.after(span);
+        self.due = Some(self.due.map_or(at, |due| due.min(at)));
+    }
+}
+
+impl Sync {
+    /// Runs until the heart is shut down. Processes keep running.
+    pub(crate) async fn run(mut self) {
+        let shutdown = self.executor.shutdown.clone();
+        let contact = Arc::clone(&self.contact);
+        self.take_assignment();
+        self.housekeeping.plan(self.clock.now());
+        let pause = self.pause.clone();
+        let mut waking = Vec::new();
+        while !pause.is_cancelled() {
+            self.tick();
+            waking = self.answer(waking);
+            let wake = self.wake_after();
+            tokio::select! {
+                () = shutdown.cancelled() => break,
+                () = pause.cancelled() => break,
+                changed = self.assignments.changed() => {
+                    if changed.is_err() {
+                        break;
+                    }
+                    self.take_assignment();
+                }
+                () = contact.heard_again.notified() => {}
+                Some(event) = self.events.recv() => self.take_events(event),
+                Some(request) = self.wake_requests.recv() => {
+                    self.local.ask_for(request.0, self.clock.now());
+                    waking.push(request);
+                }
+                () = tokio::time::sleep_until(wake) => {}
+            }
+        }
+        for cancelled in self.work.values().chain(self.builds.values()) {
+            cancelled.cancel();
+        }
+        // Later events of the tasks are ignored; the next heart finds the results on disk.
+        self.events.close();
+        drop((self.wake_requests, waking));
+        if pause.is_cancelled() {
+            // Reports continue meanwhile.
+            shutdown.cancelled().await;
+        }
+    }
+
+    fn wake_after(&self) -> tokio::time::Instant {
+        /// The longest sleep if nothing is due, long enough to cost nothing.
+        const LONGEST_SLEEP: Span = Span::seconds(60);
+        let now = self.clock.now();
+        let may_begin_housekeeping =
+            !self.housekeeping.is_running && self.assignments.borrow().is_some();
+        let deadlines = [
+            self.local.next_deadline(now),
+            self.fence.deadline(self.contact.heard()),
+            self.housekeeping.due.filter(|_| may_begin_housekeeping),
+        ];
+        let next = deadlines.into_iter().flatten().min();
+        let span = next.map_or(LONGEST_SLEEP, |next| next.since(now).min(LONGEST_SLEEP));
+        tokio::time::Instant::now() + span.duration()
+    }
+
+    fn assignment(&self) -> Option<Arc<Assignment>> {
+        self.assignments.borrow().clone()
+    }
+
+    fn take_assignment(&mut self) {
+        let newest = self.assignments.borrow_and_update().clone();
+        let Some(assignment) = newest else { return };
+        tracing::debug!(generation = %assignment.generation, "assignment");
+        self.housekeeping.plan(self.clock.now());
+    }
+
+    fn take_events(&mut self, first: Event) {
+        let mut next = Some(first);
+        for _ in 0..EVENTS_PER_TICK {
+            let Some(event) = next else { return };
+            self.take_event(event);
+            next = self.events.try_recv().ok();
+        }
+        if let Some(event) = next {
+            self.take_event(event);
+        }
+    }
+
+    fn take_event(&mut self, event: Event) {
+        let now = self.clock.now();
+        match &event {
+            Event::LaidOut { instance, .. } | Event::Launched { instance, .. } => {
+                self.work.remove(instance);
+                self.housekeeping.plan(now);
+            }
+            Event::Synced { .. } => {
+                self.housekeeping.is_running = false;
+                self.housekeeping.plan_after(HOUSEKEEPING_EVERY, now);
+            }
+            Event::BuildChanged { job, state } if crate::builds::build::is_final(state) => {
+                self.builds.remove(job);
+            }
+            Event::Ended { instance, .. } => {
+                self.executor.told_to_end().remove(instance);
+            }
+            // Its tree may be unused now.
+            Event::Removed { .. } => self.housekeeping.plan(now),
+            Event::Passed { .. }
+            | Event::HealthChanged { .. }
+            | Event::CheckFailed { .. }
+            | Event::Outgrown { .. }
+            | Event::BuildChanged { .. } => {}
+        }
+        self.local.apply(event, now);
+    }
+
+    /// One round: forget old restarts, check the fence, plan, act, update the journal, publish.
+    fn tick(&mut self) {
+        let now = self.clock.now();
+        self.local.settle(now);
+        let fence = self.contact.judge(&mut self.fence, now);
+        if fence != self.local.fence {
+            tracing::info!(?fence, "the lease of exclusive instances changed");
+            self.local.fence = fence;
+        }
+        if fence == Fence::Unconfirmed {
+            self.contact.confirm.notify_one();
+        }
+        if let Some(assignment) = self.assignment() {
+            self.local.meet(&assignment, &self.boot_id);
+            for assigned in &assignment.instances {
+                self.local.doze(assigned, now);
+            }
+            for action in plan::plan(&assignment, &self.local, now) {
+                self.execute(action, &assignment, now);
+            }
+            self.begin_housekeeping(&assignment, now);
+        }
+
+        self.write_down();
+        let snapshot = Snapshot::of(self.assignment().as_deref(), &self.local);
+        self.snapshot.send_if_modified(|published| {
+            let is_changed = *published != snapshot;
+            *published = snapshot;
+            is_changed
+        });
+    }
+
+    /// Answers wake requests, and returns those whose instances are still starting.
+    fn answer(&self, requests: Vec<WakeRequest>) -> Vec<WakeRequest> {
+        let mut waiting = Vec::new();
+        for (id, sender) in requests {
+            match self
+                .local
+                .is_awake(id)
+                .or_else(|| self.assignment().is_none().then_some(false))
+            {
+                // This fails if the router has stopped waiting.
+                Some(is_awake) => sender.send(is_awake).unwrap_or_default(),
+                None => waiting.extend((!sender.is_closed()).then_some((id, sender))),
+            }
+        }
+        waiting
+    }
+
+    fn execute(&mut self, action: HeartAction, assignment: &Assignment, now: Moment) {
+        tracing::debug!(?action, "acting");
+        self.executor.metrics.note_action();
+        match action {
+            HeartAction::LayOut(id) => {
+                let Some(assigned) = find(assignment, id) else {
+                    return;
+                };
+                self.local.begin_lay_out(id);
+                let cancelled = self.begin_work(id);
+                self.executor.lay_out(assigned.clone(), cancelled);
+            }
+            HeartAction::Launch(id) => {
+                let Some(assigned) = find(assignment, id) else {
+                    return;
+                };
+                self.launch(assigned, now);
+            }
+            HeartAction::GiveUp(id) => {
+                self.local.begin_giving_up(id);
+                if let Some(cancelled) = self.work.get(&id) {
+                    cancelled.cancel();
+                }
+            }
+            HeartAction::Stop(id) => {
+                let kill_at = plan::kill_at(assignment, &self.local, id, now);
+                self.local.begin_stop(id, kill_at);
+                self.stop(id);
+            }
+            HeartAction::Kill(id) => {
+                let again_at = now.after(super::local::KILL_MARGIN);
+                self.local.begin_stop(id, again_at);
+                if let Some(process) = self.process(id) {
+                    self.executor.kill(id, process.clone());
+                }
+            }
+            HeartAction::Remove(id) => {
+                let held = self.local.instances.get(&id);
+                let application = held.map(|held| held.entry.application);
+                self.local.begin_remove(id);
+                self.executor.remove(application.unwrap_or_default(), id);
+            }
+            HeartAction::Build(job) => self.build(assignment, job),
+            HeartAction::AbortBuild(job) => {
+                self.local.begin_abort(job);
+                if let Some(cancelled) = self.builds.get(&job) {
+                    cancelled.cancel();
+                }
+            }
+            HeartAction::ForgetBuild(job) => self.local.forget_build(job),
+        }
+    }
+
+    fn launch(&mut self, assigned: &AssignedInstance, now: Moment) {
+        let id = assigned.id;
+        let is_restart = self
+            .local
+            .instances
+            .get(&id)
+            .is_some_and(|held| held.entry.failure.is_some());
+        if is_restart {
+            self.executor.metrics.note_restart();
+        }
+        let had_port = self.has_port(id) || assigned.standalone;
+        if let Err(no_port) = self.local.begin_launch(assigned, ports::BY_BINDING, now) {
+            tracing::error!(instance = %id, error = %no_port, "could not start an instance");
+            return;
+        }
+        let Some(held) = self.local.instances.get(&id) else {
+            return;
+        };
+        let entry = held.entry.clone();
+        let noted = self.journal.note(id, Some(&entry));
+        // A new port must be in the journal before a process uses it. The number of runs need not be.
+        let journaled = (!had_port).then_some(noted);
+        let cancelled = self.begin_work(id);
+        self.executor.launch(Launch {
+            one_off: None,
+            assigned: assigned.clone(),
+            port: entry.port,
+            run: entry.runs,
+            needs_startup: entry.needs_startup,
+            has_served: entry.has_served,
+            journaled,
+            cancelled,
+        });
+    }
+
+    fn has_port(&self, id: InstanceId) -> bool {
+        self.local
+            .instances
+            .get(&id)
+            .is_some_and(|held| held.entry.port.is_some())
+    }
+
+    fn process(&self, id: InstanceId) -> Option<&ProcessRecord> {
+        self.local
+            .instances
+            .get(&id)
+            .and_then(|held| held.condition.process())
+    }
+
+    fn stop(&self, id: InstanceId) {
+        if let Some(process) = self.process(id) {
+            self.executor.told_to_end().insert(id);
+            runs::request_stop(process);
+            self.executor.crash.at(CrashPoint::AfterStop);
+        }
+    }
+
+    fn build(&mut self, assignment: &Assignment, job: JobId) {
+        let Some(assigned) = assignment.builds.iter().find(|build| build.job == job) else {
+            return;
+        };
+        self.local.begin_build(job, assigned.is_release);
+        let cancelled = self.executor.shutdown.child_token();
+        self.builds.insert(job, cancelled.clone());
+        self.executor.build(assigned.clone(), cancelled);
+    }
+
+    fn begin_work(&mut self, id: InstanceId) -> CancellationToken {
+        let cancelled = self.executor.shutdown.child_token();
+        self.work.insert(id, cancelled.clone());
+        cancelled
+    }
+
+    /// Passes all changed entries to the journal, without waiting.
+    fn write_down(&mut self) {
+        let gone: Vec<InstanceId> = self
+            .journal
+            .known()
+            .filter(|id| !self.local.instances.contains_key(id))
+            .collect();
+        for id in gone {
+            drop(self.journal.note(id, None));
+        }
+        for (id, held) in &self.local.instances {
+            drop(self.journal.note(*id, Some(&held.entry)));
+        }
+    }
+
+    /// Flushes new directories to disk, and removes unused packages, in the background.
+    fn begin_housekeeping(&mut self, assignment: &Assignment, now: Moment) {
+        let is_due = self.housekeeping.due.is_some_and(|due| due <= now);
+        if !is_due || self.housekeeping.is_running {
+            return;
+        }
+        self.housekeeping = Housekeeping {
+            due: None,
+            is_running: true,
+        };
+        let instances = self
+            .local
+            .instances
+            .iter()
+            .filter(|(_, held)| held.entry.is_laid_out && !held.entry.is_synced)
+            .map(|(id, _)| *id)
+            .collect();
+        let needed: BTreeSet<Digest> = assignment
+            .instances
+            .iter()
+            .map(|assigned| assigned.package.digest.clone())
+            .chain(
+                assignment
+                    .builds
+                    .iter()
+                    .map(|build| build.source.digest.clone()),
+            )
+            .collect();
+        self.executor
+            .begin_housekeeping(instances, needed, assignment);
+    }
+}
+
+fn find(assignment: &Assignment, id: InstanceId) -> Option<&AssignedInstance> {
+    assignment
+        .instances
+        .iter()
+        .find(|assigned| assigned.id == id)
+}

@@ -1,0 +1,294 @@
+//! Measures what instances use: memory and processor time by control group, disk space by walking the files.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use common::assignment::{InstanceReport, Usage};
+use common::id::InstanceId;
+use common::instance::{Failure, FailureCode, InstanceState};
+use common::size::ByteSize;
+use futures_util::TryFutureExt as _;
+use tokio::sync::watch;
+use tokio::time::MissedTickBehavior;
+
+use super::execute::Executor;
+use super::keep;
+use super::local::Event;
+use super::snapshot::Snapshot;
+use crate::failure::failure;
+use crate::instances::snapshot::Usages;
+use crate::machine::directories::{Directories, LAYER_FILES, WorkDirectory};
+use crate::process::shim::{ProcessRecord, StoredSpecification};
+use crate::sandbox::group::GroupUsage;
+use crate::sandbox::{Files, Sandbox};
+
+/// Short enough to show what happens during a deployment.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+
+/// The disk is measured, file by file, only in every fifth round.
+const LOOKS_PER_MEASUREMENT: u32 = 5;
+
+/// Below this many bytes, an instance has so few files that they are measured in every round.
+const FEW_BYTES: u64 = 256 << 10;
+
+/// Measures what instances use.
+#[derive(Debug)]
+pub(crate) struct UsageMonitor {
+    executor: Executor,
+    snapshot: watch::Receiver<Snapshot>,
+    usages: watch::Sender<Arc<Usages>>,
+}
+
+/// A run to measure.
+#[derive(Debug)]
+struct WatchedRun {
+    pid: u32,
+    /// True once it has been measured after its start check.
+    has_started: bool,
+    /// True if the last measurement found that a restore has replaced its kept directories.
+    was_stale: bool,
+    /// None for a run without a sandbox.
+    sandbox: Option<Sandbox>,
+    directory: WorkDirectory,
+    counted: Option<(GroupUsage, Instant)>,
+    usage: Usage,
+}
+
+impl UsageMonitor {
+    /// Measures the instances of `snapshot`, and publishes the results.
+    pub(crate) fn new(
+        executor: Executor,
+        snapshot: watch::Receiver<Snapshot>,
+    ) -> (Self, watch::Receiver<Arc<Usages>>) {
+        let (usages, seen) = watch::channel(Arc::default());
+        let watched = Self {
+            executor,
+            snapshot,
+            usages,
+        };
+        (watched, seen)
+    }
+
+    /// Measures until the agent shuts down.
+    pub(crate) async fn run(mut self) {
+        let mut looks = tokio::time::interval(LOOK_EVERY);
+        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut runs: BTreeMap<InstanceId, WatchedRun> = BTreeMap::new();
+        let mut rounds = 0_u32;
+        loop {
+            let is_round = tokio::select! {
+                () = self.executor.shutdown.cancelled() => return,
+                _ = looks.tick() => true,
+                // An instance that has just started is measured immediately, before its deployment ends.
+                Ok(()) = self.snapshot.wait_for(|snapshot| {
+                    let mut running = snapshot.instances.iter().filter(|one| has_started(one));
+                    running.any(|one| runs.get(&one.id).is_none_or(|run| !run.has_started))
+                }).map_ok(drop) => false,
+            };
+            let reports = self.snapshot.borrow().instances.clone();
+            let directories = self.executor.directories.clone();
+            let measures = rounds.is_multiple_of(LOOKS_PER_MEASUREMENT);
+            rounds = rounds.wrapping_add(u32::from(is_round));
+            let looked = tokio::task::spawn_blocking(move || {
+                meet(&mut runs, &reports, &directories);
+                for report in &reports {
+                    let Some(run) = runs.get_mut(&report.id) else {
+                        continue;
+                    };
+                    let is_new = has_started(report) && !run.has_started;
+                    run.has_started |= is_new;
+                    if is_round || is_new {
+                        run.look(measures || is_new);
+                    }
+                }
+                runs
+            });
+            // This fails only when the runtime is shutting down.
+            let Ok(found) = looked.await else { return };
+            runs = found;
+            self.publish(&runs);
+            for (id, run) in &mut runs {
+                if let Some(failure) = run.outgrown() {
+                    // Reported once: the run has been told to end.
+                    run.sandbox = None;
+                    self.executor
+                        .tell(Event::Outgrown {
+                            instance: *id,
+                            failure,
+                        })
+                        .await;
+                }
+            }
+        }
+    }
+
+    /// Publishes the measurements. Only a new path with unkept files is worth a report of its own.
+    fn publish(&self, runs: &BTreeMap<InstanceId, WatchedRun>) {
+        let usages = runs.iter().filter(|(_, run)| run.sandbox.is_some());
+        let usages: Usages = usages.map(|(id, run)| (*id, run.usage.clone())).collect();
+        self.usages.send_if_modified(|published| {
+            let known = |id| published.get(id).map_or(0, |usage| usage.unkept.len());
+            let has_news = usages.iter().any(|(id, one)| one.unkept.len() > known(id));
+            *published = Arc::new(usages);
+            has_news
+        });
+    }
+}
+
+fn has_started(report: &InstanceReport) -> bool {
+    report.state == InstanceState::Running && report.pid.is_some()
+}
+
+/// Forgets runs that have ended, and reads the specifications of new ones.
+fn meet(
+    runs: &mut BTreeMap<InstanceId, WatchedRun>,
+    reports: &[InstanceReport],
+    directories: &Directories,
+) {
+    let running: BTreeMap<InstanceId, u32> = reports
+        .iter()
+        // A sleeping instance has no process, but still has its files.
+        .filter(|report| report.pid.is_some() || report.state == InstanceState::Running)
+        .map(|report| (report.id, report.pid.unwrap_or(0)))
+        .collect();
+    runs.retain(|id, run| running.get(id) == Some(&run.pid));
+    for (id, pid) in running {
+        runs.entry(id).or_insert_with(|| {
+            let directory = directories.instance(id);
+            let stored = StoredSpecification::read(&directory.run());
+            WatchedRun {
+                pid,
+                has_started: false,
+                was_stale: false,
+                sandbox: stored.ok().and_then(|stored| stored.specification.sandbox),
+                directory,
+                counted: None,
+                usage: Usage::default(),
+            }
+        });
+    }
+}
+
+impl WatchedRun {
+    fn look(&mut self, measures: bool) {
+        if measures {
+            self.check_kept();
+        }
+        let Some(sandbox) = &self.sandbox else { return };
+        if let Some(group) = &sandbox.group
+            && let Some(counted) = group.counted()
+        {
+            let now = Instant::now();
+            if let Some((before, at)) = self.counted {
+                let passed = u64::try_from((now - at).as_micros()).unwrap_or(u64::MAX);
+                let used = counted.cpu.saturating_sub(before.cpu);
+                self.usage.cpu_milli = used.saturating_mul(1000) / passed.max(1);
+            }
+            self.counted = Some((counted, now));
+            self.usage.memory = counted.memory;
+            self.usage.killed = group.refused().memory;
+        }
+        // A copy of the package has many files, even if few were written.
+        let is_layered = matches!(sandbox.files, Files::Layered { .. });
+        if measures || self.usage.disk == 0 || is_layered && self.usage.disk < FEW_BYTES {
+            self.usage.disk = written(sandbox, &self.directory);
+            // `pm keep` does not apply to images.
+            if sandbox.image.is_none() {
+                self.usage.unkept = keep::unkept_files(&self.directory);
+            }
+        }
+    }
+
+    /// Saves kept files that the run has replaced. Restarts it if it still uses directories from before a restore,
+    /// because what it writes there would be deleted with them. `pm service restore` usually does that sooner.
+    fn check_kept(&mut self) {
+        if let Err(error) = keep::save_replaced(&self.directory) {
+            tracing::warn!(pid = self.pid, %error, "could not save a kept file that an instance has replaced");
+        }
+        let is_stale = self.sandbox.is_some() && keep::has_stale_mounts(&self.directory);
+        if is_stale
+            && self.was_stale
+            && let Ok(Some(process)) = ProcessRecord::read(&self.directory.run())
+            && process.application.pid == self.pid
+        {
+            tracing::info!(
+                pid = self.pid,
+                "restarting an instance whose kept directories were restored"
+            );
+            crate::process::runs::request_stop(&process);
+        }
+        self.was_stale = is_stale;
+    }
+
+    /// The failure of a run that has written too much.
+    fn outgrown(&self) -> Option<Failure> {
+        outgrown(self.sandbox.as_ref()?, self.usage.disk)
+    }
+}
+
+impl Executor {
+    /// Reports an instance that ended or could not start, if it has written too much: a full disk may be the cause.
+    pub(crate) async fn check_written(&self, instance: InstanceId) {
+        let directory = self.directories.instance(instance);
+        let checked = tokio::task::spawn_blocking(move || {
+            let runs = [directory.startup(), directory.run()];
+            runs.iter().find_map(|run| {
+                let sandbox = StoredSpecification::read(run).ok()?.specification.sandbox?;
+                sandbox.limits.disk?;
+                outgrown(&sandbox, written(&sandbox, &directory))
+            })
+        });
+        if let Ok(Some(failure)) = checked.await {
+            self.tell(Event::Outgrown { instance, failure }).await;
+        }
+    }
+}
+
+/// Bytes that an instance has written in addition to its package.
+fn written(sandbox: &Sandbox, directory: &WorkDirectory) -> u64 {
+    let changed = match &sandbox.files {
+        Files::Layered { .. } => host::directory_size(&directory.layer().join(LAYER_FILES)),
+        Files::Own(_) => {
+            let package = fs::read_to_string(directory.package_size()).ok();
+            let package = package.and_then(|text| text.parse().ok());
+            // The size of a copy that was made without a sandbox is unknown.
+            package.map_or(0, |package| {
+                host::directory_size(&directory.code()).saturating_sub(package)
+            })
+        }
+    };
+    changed.saturating_add(host::directory_size(&directory.temporary()))
+}
+
+fn outgrown(sandbox: &Sandbox, written: u64) -> Option<Failure> {
+    let allowed = sandbox.limits.disk?;
+    (written > allowed).then(|| {
+        let text = format!(
+            "it wrote {} of files in addition to its package, but its limit is {}: it restarts without them",
+            ByteSize(written),
+            ByteSize(allowed)
+        );
+        failure(FailureCode::Disk, text)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_are_said_as_in_a_manifest() {
+        for (bytes, words) in [
+            (0, "0 bytes"),
+            (512 << 20, "512 MB"),
+            (1 << 30, "1 GB"),
+            ((1 << 30) + 5, "1024 MB"),
+            (11 << 30, "11 GB"),
+            (3000, "3000 bytes"),
+        ] {
+            assert_eq!(ByteSize(bytes).to_string(), words);
+        }
+    }
+}

@@ -1,0 +1,12 @@
+//! The machine below the heart: its clock, disk, ports and processes.
+
+pub(crate) mod clock;
+pub(crate) mod control_groups;
+pub(crate) mod directories;
+pub(crate) mod disk_reserve;
+pub(crate) mod disk_space;
+pub(crate) mod disk_usage;
+pub(crate) mod listening;
+pub mod ports;
+pub mod processes;
+pub(crate) mod removal;

@@ -1,0 +1,338 @@
+//! The paths of all files in the heart's data directory.
+//!
+//! ```text
+//! <data>/journal.redb, assignment.json, assignment.new.json, secrets.key, lease, lock, reserve, log-drains.json
+//! <data>/packages/<digest>/{tree,about.json}   <data>/packages/partial/…
+//! <data>/trees/<version>-<digest>-<user>
+//! <data>/instances/<id>/{tree,layer,run,startup,keep,keep.json,log,tmp,bin}, or `code` in place of `tree` and `layer`
+//! <data>/data/<application>/{<service>,@replaced/<service>/…}
+//! <data>/releases/<job>, <data>/peers/<instance>
+//! <data>/house, house.json, trial, projects
+//! <data>/builds/<job>/{code,run,log,tmp}
+//! <data>/logs/<application>/<instance>
+//! ```
+//! Names consist only of numbers and digests, so nothing that a user wrote becomes a path. Incomplete files have names
+//! that end in `.partial`.
+
+use std::path::{Path, PathBuf};
+
+use common::digest::Digest;
+use common::id::{ApplicationId, InstanceId, JobId};
+
+use crate::output::retained_logs::KeptLogs;
+
+/// The heart's data directory.
+#[derive(Clone, Debug)]
+pub(crate) struct Directories {
+    root: PathBuf,
+}
+
+/// The directory of one instance or one build.
+#[derive(Clone, Debug)]
+pub(crate) struct WorkDirectory {
+    root: PathBuf,
+}
+
+impl Directories {
+    pub(crate) const fn new(root: PathBuf) -> Self {
+        Self { root }
+    }
+
+    pub(crate) fn root(&self) -> &Path {
+        &self.root
+    }
+
+    /// The file that a running heart keeps locked.
+    pub(crate) fn lock(&self) -> PathBuf {
+        self.root.join("lock")
+    }
+
+    pub(crate) fn journal(&self) -> PathBuf {
+        self.root.join("journal.redb")
+    }
+
+    pub(crate) fn assignment(&self) -> PathBuf {
+        self.root.join("assignment.json")
+    }
+
+    /// The key that encrypts secrets in the assignment.
+    pub(crate) fn key(&self) -> PathBuf {
+        self.root.join("secrets.key")
+    }
+
+    /// The file that says until when exclusive instances may run; see `shim::lease`.
+    pub(crate) fn lease(&self) -> PathBuf {
+        self.root.join("lease")
+    }
+
+    /// The file that says how far each log has been sent to each drain.
+    pub(crate) fn log_drains(&self) -> PathBuf {
+        self.root.join("log-drains.json")
+    }
+
+    /// The file that names the boot in which the disk failed to write something.
+    pub(crate) fn unflushed(&self) -> PathBuf {
+        self.root.join("unflushed")
+    }
+
+    pub(crate) fn packages(&self) -> PathBuf {
+        self.root.join("packages")
+    }
+
+    /// Incomplete downloads and trees.
+    pub(crate) fn partial_packages(&self) -> PathBuf {
+        self.packages().join("partial")
+    }
+
+    pub(crate) fn package(&self, digest: &Digest) -> PathBuf {
+        self.packages().join(digest.as_str())
+    }
+
+    /// The unpacked versions that instances share.
+    pub(crate) fn trees(&self) -> PathBuf {
+        self.root.join("trees")
+    }
+
+    /// The persistent directories of all applications.
+    pub(crate) fn all_data(&self) -> PathBuf {
+        self.root.join("data")
+    }
+
+    /// The caches of all applications.
+    pub(crate) fn caches(&self) -> PathBuf {
+        self.root.join("cache")
+    }
+
+    /// The logs of the removed instances of all applications.
+    pub(crate) fn logs(&self) -> PathBuf {
+        self.root.join("logs")
+    }
+
+    /// The application's persistent directories on this node.
+    pub(crate) fn data(&self, application: ApplicationId) -> PathBuf {
+        self.all_data().join(application.to_string())
+    }
+
+    /// The cache of the application's builds.
+    pub(crate) fn cache(&self, application: ApplicationId) -> PathBuf {
+        self.caches().join(application.to_string())
+    }
+
+    /// The current peers of instances with their own network.
+    pub(crate) fn peers(&self) -> PathBuf {
+        self.root.join("peers")
+    }
+
+    pub(crate) fn peers_of(&self, instance: InstanceId) -> PathBuf {
+        self.peers().join(instance.to_string())
+    }
+
+    /// The file that says which kind of sandbox worked here.
+    pub(crate) fn proof(&self) -> PathBuf {
+        self.root.join("house.json")
+    }
+
+    /// The directory of the sandbox test.
+    pub(crate) fn trial(&self) -> WorkDirectory {
+        WorkDirectory {
+            root: self.root.join("trial"),
+        }
+    }
+
+    pub(crate) fn instances(&self) -> PathBuf {
+        self.root.join("instances")
+    }
+
+    pub(crate) fn instance(&self, id: InstanceId) -> WorkDirectory {
+        WorkDirectory {
+            root: self.instances().join(id.to_string()),
+        }
+    }
+
+    /// The logs of removed instances.
+    pub(crate) fn kept_logs(&self) -> KeptLogs {
+        KeptLogs::new(self.logs())
+    }
+
+    pub(crate) fn builds(&self) -> PathBuf {
+        self.root.join("builds")
+    }
+
+    /// The record of release commands: whether they started, and how they ended.
+    pub(crate) fn release(&self, job: JobId) -> PathBuf {
+        self.root.join("releases").join(job.to_string())
+    }
+
+    pub(crate) fn build(&self, job: JobId) -> WorkDirectory {
+        WorkDirectory {
+            root: self.builds().join(job.to_string()),
+        }
+    }
+}
+
+/// The run directories of all instances and builds in a heart's data directory, sorted.
+///
+/// Only the platform writes there; records anywhere else are an application's own files. Unreadable directories are
+/// skipped.
+#[must_use]
+pub fn run_directories(data_dir: &Path) -> Vec<PathBuf> {
+    let directories = Directories::new(data_dir.to_owned());
+    let mut found: Vec<PathBuf> = [directories.instances(), directories.builds()]
+        .iter()
+        .filter_map(|parent| std::fs::read_dir(parent).ok())
+        .flat_map(|entries| entries.filter_map(Result::ok))
+        .map(|entry| WorkDirectory::at(entry.path()))
+        .flat_map(|directory| directory.runs())
+        .filter(|run| run.is_dir())
+        .collect();
+    found.sort();
+    found
+}
+
+impl WorkDirectory {
+    /// An existing directory.
+    pub(crate) const fn at(root: PathBuf) -> Self {
+        Self { root }
+    }
+
+    /// The directory that contains a run directory.
+    pub(crate) fn of_run(run_directory: &Path) -> Self {
+        Self::at(run_directory.parent().unwrap_or(run_directory).to_owned())
+    }
+
+    pub(crate) fn root(&self) -> &Path {
+        &self.root
+    }
+
+    /// A link to the tree that the instance shares with others of its version.
+    pub(crate) fn tree(&self) -> PathBuf {
+        self.root.join("tree")
+    }
+
+    /// The instance's changes to the tree.
+    pub(crate) fn layer(&self) -> PathBuf {
+        self.root.join("layer")
+    }
+
+    pub(crate) fn partial_layer(&self) -> PathBuf {
+        self.root.join("layer.partial")
+    }
+
+    /// Everything that may contain the package or the instance's own files.
+    pub(crate) fn files(&self) -> [PathBuf; 7] {
+        [
+            self.keep_record(),
+            self.code(),
+            self.partial_code(),
+            self.layer(),
+            self.partial_layer(),
+            self.tree(),
+            self.temporary(),
+        ]
+    }
+
+    /// The instance's own copy of the package: working directory and home of the process.
+    pub(crate) fn code(&self) -> PathBuf {
+        self.root.join("code")
+    }
+
+    /// The package, as seen from outside the sandbox.
+    pub(crate) fn tree_or_code(&self) -> PathBuf {
+        let code = self.code();
+        if code.is_dir() { code } else { self.tree() }
+    }
+
+    /// The file with the size of the instance's own copy of the package, in bytes.
+    pub(crate) fn package_size(&self) -> PathBuf {
+        self.root.join("package-size")
+    }
+
+    pub(crate) fn partial_code(&self) -> PathBuf {
+        self.root.join("code.partial")
+    }
+
+    /// All its run directories.
+    pub(crate) fn runs(&self) -> [PathBuf; 3] {
+        [self.keep_run(), self.startup(), self.run()]
+    }
+
+    /// The run directory of the process.
+    pub(crate) fn run(&self) -> PathBuf {
+        self.root.join("run")
+    }
+
+    /// The run directory of the startup commands.
+    pub(crate) fn startup(&self) -> PathBuf {
+        self.root.join("startup")
+    }
+
+    /// The run directory of the script that prepares kept paths.
+    pub(crate) fn keep_run(&self) -> PathBuf {
+        self.root.join("keep")
+    }
+
+    /// The run directory of the health check's command.
+    pub(crate) fn health_run(&self) -> PathBuf {
+        self.root.join("health")
+    }
+
+    /// The configuration of its image.
+    pub(crate) fn image_config(&self) -> PathBuf {
+        self.root.join("image.json")
+    }
+
+    /// The record of its kept paths.
+    pub(crate) fn keep_record(&self) -> PathBuf {
+        self.root.join("keep.json")
+    }
+
+    /// The directory with the files that it has written in its package.
+    pub(crate) fn written(&self) -> PathBuf {
+        let code = self.code();
+        if code.is_dir() {
+            code
+        } else {
+            self.layer().join(LAYER_FILES)
+        }
+    }
+
+    pub(crate) fn log(&self) -> PathBuf {
+        self.root.join("log")
+    }
+
+    /// The runtime's commands, first in the PATH.
+    pub(crate) fn commands(&self) -> PathBuf {
+        self.root.join("bin")
+    }
+
+    pub(crate) fn temporary(&self) -> PathBuf {
+        self.root.join("tmp")
+    }
+}
+
+/// The files that an instance has changed, in its layer.
+pub(crate) const LAYER_FILES: &str = "files";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_platforms_own_directories_are_run_directories() {
+        let data = tempfile::tempdir().unwrap();
+        for path in [
+            "instances/1/run",
+            "instances/1/startup",
+            "instances/1/code/run",
+            "instances/1/tmp/run",
+            "builds/2/run",
+            "builds/2/code/run",
+        ] {
+            std::fs::create_dir_all(data.path().join(path)).unwrap();
+        }
+
+        let expected = ["builds/2/run", "instances/1/run", "instances/1/startup"]
+            .map(|path| data.path().join(path));
+        assert_eq!(run_directories(data.path()), expected);
+    }
+}

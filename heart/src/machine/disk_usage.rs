@@ -1,0 +1,64 @@
+//! Measures what applications take in the heart's data directory.
+
+use std::path::{Path, PathBuf};
+
+use common::api::disks::{DiskFill, DiskPart};
+use common::id::{ApplicationId, InstanceId, VersionId};
+use host::directory_size;
+
+use super::directories::{Directories, WorkDirectory};
+
+/// The usage of a directory's disk; empty if the system does not say.
+#[must_use]
+pub fn disk_fill(directory: &Path) -> DiskFill {
+    let both = host::used_bytes(directory).zip(host::free_bytes(directory));
+    both.map_or_else(DiskFill::default, |(used, free)| DiskFill { used, free })
+}
+
+/// The parts of a heart's data directory that belong to applications, with their bytes. Blocks.
+#[must_use]
+pub fn disk_parts(data_dir: &Path) -> Vec<(DiskPart, u64)> {
+    let directories = Directories::new(data_dir.to_owned());
+    let mut parts = Vec::new();
+    let mut add = |parent: PathBuf, part: &dyn Fn(&str) -> Option<DiskPart>| {
+        let found = entries(&parent).filter_map(|(name, path)| Some((part(&name)?, path)));
+        parts.extend(found.map(|(part, path)| (part, directory_size(&path))));
+    };
+    let application = |name: &str| name.parse().ok().map(ApplicationId);
+    add(directories.all_data(), &|name| {
+        application(name).map(DiskPart::Data)
+    });
+    add(directories.caches(), &|name| {
+        application(name).map(DiskPart::Cache)
+    });
+    add(directories.logs(), &|name| {
+        application(name).map(DiskPart::OldLogs)
+    });
+    add(directories.packages(), &|name| {
+        name.parse().ok().map(DiskPart::Package)
+    });
+    add(directories.trees(), &|name| {
+        let (version, _) = name.split_once('-')?;
+        Some(DiskPart::Tree(VersionId(version.parse().ok()?)))
+    });
+    for (name, path) in entries(&directories.instances()) {
+        if let Ok(id) = name.parse().map(InstanceId) {
+            let all = directory_size(&path);
+            let log = directory_size(&WorkDirectory::at(path).log());
+            parts.push((DiskPart::Log(id), log));
+            parts.push((DiskPart::Files(id), all.saturating_sub(log)));
+        }
+    }
+    parts
+}
+
+/// The names and paths in a directory. One that does not exist yet has none.
+fn entries(directory: &Path) -> impl Iterator<Item = (String, PathBuf)> + use<> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.map(|entry| {
+        (
+            entry.file_name().to_string_lossy().into_owned(),
+            entry.path(),
+        )
+    })
+}

@@ -1,0 +1,272 @@
+//! Finds out which process listens on a port, and at which address: the instance's, another one, or none.
+//!
+//! The kernel lists the sockets in LISTEN ([`socket_diag`], or the tables in `/proc/net` if that is missing). The
+//! descriptors of the instance's processes show whether a socket is theirs, and its address shows whether routers can
+//! connect to it. No connection is made, so this never blocks an application that serves one connection after another.
+
+mod socket;
+mod socket_diag;
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::net::{IpAddr, Ipv4Addr};
+use std::os::unix::ffi::OsStrExt as _;
+use std::time::Duration;
+use std::{fs, io};
+
+use host::{TCP_LISTEN, TCP_TABLES, tcp_sockets};
+
+use super::processes::{ProcessIdentity, children};
+use socket::Socket;
+
+pub use socket::is_local;
+pub(crate) use socket_diag::ports_with_full_queues;
+
+/// The pause between the first checks, which is short because most applications listen immediately…
+pub(crate) const FIRST_LOOKS_EVERY: Duration = Duration::from_millis(1);
+/// … for this long …
+pub(crate) const FIRST_LOOKS_FOR: Duration = Duration::from_millis(200);
+/// … and the pause after that, because other applications take seconds.
+pub(crate) const LATER_LOOKS_EVERY: Duration = Duration::from_millis(20);
+
+/// What listens on a port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Listener {
+    /// No process.
+    Nobody,
+    /// A process of the instance, at an address where requests arrive.
+    Instance {
+        /// An address at which this machine reaches it.
+        from_here: IpAddr,
+    },
+    /// A process of the instance, but only at other addresses.
+    Elsewhere {
+        /// The addresses that it has bound.
+        addresses: Vec<IpAddr>,
+    },
+    /// A process that is not part of the instance.
+    Stranger,
+}
+
+/// Finds out what listens on `port` if requests go to `address`. The instance's processes are those below `shim`.
+pub(crate) fn listener(port: u16, address: IpAddr, shim: &ProcessIdentity) -> io::Result<Listener> {
+    let sockets = listening_sockets(port)?;
+    if sockets.is_empty() {
+        return Ok(Listener::Nobody);
+    }
+    let own = if shim.is_alive() {
+        own_sockets(&sockets, shim)
+    } else {
+        Vec::new()
+    };
+    if !own.is_empty() {
+        return Ok(place(&own, address));
+    }
+    // A process of the instance may have ended after the first check; another process would still listen.
+    let later = listening_sockets(port)?;
+    Ok(if later.iter().any(|socket| sockets.contains(socket)) {
+        Listener::Stranger
+    } else {
+        Listener::Nobody
+    })
+}
+
+/// True if any process listens on `port`, at any address. This check is cheap.
+pub(crate) fn is_listened_on(port: u16) -> io::Result<bool> {
+    Ok(!listening_sockets(port)?.is_empty())
+}
+
+/// The addresses at which a process listens on `port`, in the network of the calling thread. A socket that accepts both
+/// versions of IP counts as one for IPv4.
+pub(crate) fn listening_addresses(port: u16) -> io::Result<Vec<IpAddr>> {
+    let any = IpAddr::from(Ipv4Addr::UNSPECIFIED);
+    let address = |socket: &Socket| {
+        if socket.takes(any, true) {
+            any
+        } else {
+            socket.address.to_canonical()
+        }
+    };
+    Ok(socket_diag::listening_sockets(port)?
+        .iter()
+        .map(address)
+        .collect())
+}
+
+/// Checks whether requests to `address` reach one of the instance's sockets.
+fn place(own: &[Socket], address: IpAddr) -> Listener {
+    let is_local = is_local(address);
+    let reached = own.iter().find(|socket| socket.takes(address, is_local));
+    match reached {
+        Some(socket) => Listener::Instance {
+            from_here: socket.address_from_here(address, is_local),
+        },
+        None => Listener::Elsewhere {
+            addresses: own
+                .iter()
+                .map(|socket| socket.address.to_canonical())
+                .collect(),
+        },
+    }
+}
+
+/// The sockets in LISTEN on `port`, for IPv4 and IPv6.
+fn listening_sockets(port: u16) -> io::Result<Vec<Socket>> {
+    // Some kernels lack netlink diagnostics, and some sandboxes forbid them.
+    socket_diag::listening_sockets(port).or_else(|_| listening_sockets_in_proc(port))
+}
+
+fn listening_sockets_in_proc(port: u16) -> io::Result<Vec<Socket>> {
+    let mut found = read_tables(std::process::id())?;
+    found.retain(|(one, _)| *one == port);
+    Ok(found.into_iter().map(|(_, socket)| socket).collect())
+}
+
+/// The ports on which processes below `shim` listen. This reads all sockets of the machine, so use it only for error
+/// messages.
+pub(crate) fn ports_of(shim: &ProcessIdentity) -> BTreeSet<u16> {
+    let mut found = read_tables(shim.pid).unwrap_or_default();
+    found.retain(|(_, socket)| !is_peer(socket.address));
+    let sockets: Vec<Socket> = found.iter().map(|(_, socket)| *socket).collect();
+    let own = own_sockets(&sockets, shim);
+    let found = found.into_iter().filter(|(_, socket)| own.contains(socket));
+    found.map(|(port, _)| port).collect()
+}
+
+/// All sockets in LISTEN in the network of a process, with their ports.
+fn read_tables(pid: u32) -> io::Result<Vec<(u16, Socket)>> {
+    let mut found = Vec::new();
+    for table in TCP_TABLES {
+        // The others come after these, and a busy machine has many thousands of them.
+        let listening = tcp_sockets(&table.replace("/proc", &format!("/proc/{pid}")))?
+            .take_while(|socket| socket.state == TCP_LISTEN);
+        found.extend(listening.map(|socket| {
+            let port = socket.local.port();
+            let socket = Socket {
+                inode: socket.inode,
+                address: socket.local.ip(),
+                // The table does not contain this, but almost no socket is.
+                is_only_v6: false,
+            };
+            (port, socket)
+        }));
+    }
+    Ok(found)
+}
+
+/// The sockets that belong to processes below `shim`.
+fn own_sockets(sockets: &[Socket], shim: &ProcessIdentity) -> Vec<Socket> {
+    let mut left: BTreeSet<u64> = sockets.iter().map(|socket| socket.inode).collect();
+    for pid in processes_below(shim.pid) {
+        take_sockets(pid, &mut left);
+        if left.is_empty() {
+            break;
+        }
+    }
+    let is_own = |socket: &&Socket| !left.contains(&socket.inode);
+    sockets.iter().filter(is_own).copied().collect()
+}
+
+/// All descendants of `root`. The shim is a subreaper, so all processes of an instance stay below it.
+fn processes_below(root: u32) -> Vec<u32> {
+    let mut found = Vec::new();
+    let mut open = vec![root];
+    while let Some(parent) = open.pop() {
+        for child in children(parent) {
+            found.push(child);
+            open.push(child);
+        }
+    }
+    found
+}
+
+/// Removes the sockets of a process from `inodes`.
+fn take_sockets(pid: u32, inodes: &mut BTreeSet<u64>) {
+    let Ok(descriptors) = fs::read_dir(format!("/proc/{pid}/fd")) else {
+        return;
+    };
+    let targets = descriptors
+        .filter_map(Result::ok)
+        .filter_map(|descriptor| fs::read_link(descriptor.path()).ok());
+    for target in targets {
+        let inode = target
+            .as_os_str()
+            .as_bytes()
+            .strip_prefix(b"socket:[")
+            .and_then(|rest| rest.strip_suffix(b"]"))
+            .and_then(|text| std::str::from_utf8(text).ok())
+            .and_then(|text| text.parse().ok());
+        if inode.is_some_and(|inode| inodes.remove(&inode)) && inodes.is_empty() {
+            return;
+        }
+    }
+}
+
+/// The address before that of the first peer. Every address that starts with 127 is local.
+pub(crate) const PEERS: Ipv4Addr = Ipv4Addr::new(127, 1, 0, 0);
+
+/// True for the address of a peer inside of a sandbox.
+pub(crate) fn is_peer(address: IpAddr) -> bool {
+    matches!(address, IpAddr::V4(address) if address.to_bits() >> 16 == PEERS.to_bits() >> 16)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Ipv4Addr, TcpListener};
+
+    use super::*;
+
+    const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+    #[test]
+    fn a_listener_of_another_process_is_a_stranger() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let shim = ProcessIdentity::current().unwrap();
+
+        // The test process itself listens, but only its children would belong to the instance.
+        assert_eq!(
+            super::listener(port, HERE, &shim).unwrap(),
+            Listener::Stranger
+        );
+        drop(listener);
+        assert_eq!(
+            super::listener(port, HERE, &shim).unwrap(),
+            Listener::Nobody
+        );
+    }
+
+    #[test]
+    fn own_sockets_are_found_among_the_descriptors() {
+        for address in ["[::]:0", "[::1]:0", "127.0.0.1:0"] {
+            let listener = TcpListener::bind(address).unwrap();
+            let port = listener.local_addr().unwrap().port();
+
+            let sockets = listening_sockets(port).unwrap();
+
+            assert_eq!(sockets.len(), 1);
+            assert_eq!(sockets, listening_sockets_in_proc(port).unwrap());
+            let mut left = BTreeSet::from([0, sockets[0].inode]);
+            take_sockets(std::process::id(), &mut left);
+            assert_eq!(left, BTreeSet::from([0]));
+        }
+    }
+
+    #[test]
+    fn one_socket_in_the_right_place_is_enough() {
+        let at = |address: &str| Socket {
+            inode: 1,
+            address: address.parse().unwrap(),
+            is_only_v6: false,
+        };
+        let elsewhere = Listener::Elsewhere {
+            addresses: vec!["::1".parse().unwrap()],
+        };
+
+        assert_eq!(place(&[at("::1")], HERE), elsewhere);
+        assert_eq!(
+            place(&[at("::1"), at("0.0.0.0")], HERE),
+            Listener::Instance { from_here: HERE }
+        );
+    }
+}

@@ -1,0 +1,26 @@
+//! Removes trees in the background.
+
+use std::path::Path;
+use std::{fs, io};
+
+use host::remove_if_present;
+
+/// Removes a tree in the background; its path is free immediately. If the heart exits before it is done, the next one
+/// removes the rest.
+///
+/// # Errors
+/// If it cannot be renamed. It is then unchanged.
+pub(crate) fn discard(path: &Path) -> io::Result<()> {
+    let number = getrandom::u64().map_err(io::Error::other)?;
+    let doomed = path.with_file_name(format!("gone-{number}"));
+    match fs::rename(path, &doomed) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        renamed => renamed?,
+    }
+    std::thread::spawn(move || {
+        if let Err(error) = remove_if_present(&doomed) {
+            tracing::warn!(path = %doomed.display(), %error, "could not remove a discarded directory: the next start of the agent removes it");
+        }
+    });
+    Ok(())
+}

@@ -1,0 +1,122 @@
+//! All logs on this node, of instances that exist and of [removed ones](super::retained_logs): lists them for searches and
+//! copies, and keeps them within their limits.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::time::Duration;
+use std::{fs, io};
+
+use common::api::logs::{LogList, LogOwner};
+use common::assignment::{AssignedInstance, Assignment};
+use common::id::ApplicationId;
+use common::time::{Span, Timestamp};
+use logs::StoredLog;
+use tokio::time::MissedTickBehavior;
+use tokio_util::sync::CancellationToken;
+
+use crate::cluster::follow::Assignments;
+use crate::machine::clock::wall_clock;
+use crate::machine::directories::{Directories, WorkDirectory};
+
+/// The time between two checks of the limits. In between, each shim keeps its own log within the size,
+/// and stops it from growing on a nearly full disk.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// Consecutive lists overlap by this much, because the times of files are coarse.
+const LIST_OVERLAP: Span = Span::seconds(2);
+
+/// Records whose log this is, so that searches find it. A failure does not keep the instance from running.
+pub(crate) fn describe(directories: &Directories, assigned: &AssignedInstance) {
+    let directory = directories.instance(assigned.id).log();
+    if StoredLog::live(directory.clone(), &directories.logs()).is_some() {
+        return;
+    }
+    let owner = LogOwner {
+        application: assigned.subject.application_id,
+        instance: assigned.id,
+        instance_type: Some(assigned.instance_type.clone()),
+        version: Some(assigned.subject.version),
+        retention: assigned.logs.unwrap_or_default(),
+        is_settled: false,
+        node: None,
+    };
+    if let Err(error) = logs::write_owner(&directory, &owner) {
+        tracing::warn!(instance = %assigned.id, %error, "could not record the owner of a log");
+    }
+}
+
+/// The logs of instances that exist. Callers list them first, so that they miss no log that moves meanwhile.
+fn live(directories: &Directories) -> io::Result<Vec<StoredLog>> {
+    let (instances, kept) = (logs::list(&directories.instances())?, directories.logs());
+    let places = instances.into_iter().map(WorkDirectory::at);
+    let found = places.filter_map(|instance| StoredLog::live(instance.log(), &kept));
+    Ok(found.collect())
+}
+
+/// The logs of one application.
+pub(crate) fn of_application(
+    directories: &Directories,
+    application: ApplicationId,
+) -> io::Result<Vec<StoredLog>> {
+    let mut all = live(directories)?;
+    all.retain(|log| log.owner.application == application);
+    all.extend(StoredLog::of_application(&directories.logs(), application)?);
+    Ok(all)
+}
+
+/// The logs of all instances, except those that were removed before `since`.
+fn changed(directories: &Directories, since: Timestamp) -> io::Result<Vec<StoredLog>> {
+    let mut all = live(directories)?;
+    let mut places = StoredLog::places(&directories.logs())?;
+    // Moving a directory sets this time.
+    let since = (since.0 / 1000).cast_signed();
+    places.retain(|place| fs::metadata(place).is_ok_and(|moved| moved.ctime() >= since));
+    all.extend(places.into_iter().filter_map(StoredLog::at));
+    Ok(all)
+}
+
+/// The logs that may have grown since a time, with their lengths.
+pub(crate) fn list(directories: &Directories, since: Timestamp) -> io::Result<LogList> {
+    let next = wall_clock().before(LIST_OVERLAP);
+    let measure = |log: StoredLog| {
+        let length = logs::length(log.present_directory())?;
+        Ok((log.owner, length))
+    };
+    let all = changed(directories, since)?.into_iter().map(measure);
+    let logs = all.collect::<io::Result<_>>()?;
+    Ok(LogList { next, logs })
+}
+
+/// Enforces the limits until the heart ends.
+pub(crate) async fn enforce_limits(
+    directories: Directories,
+    assignments: Assignments,
+    ending: CancellationToken,
+) {
+    let mut interval = tokio::time::interval(CHECK_INTERVAL);
+    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    while ending.run_until_cancelled(interval.tick()).await.is_some() {
+        let (directories, assignment) = (directories.clone(), assignments.borrow().clone());
+        let checked =
+            tokio::task::spawn_blocking(move || check(&directories, assignment.as_deref()));
+        if let Err(error) = checked.await.map_err(io::Error::other).flatten() {
+            tracing::warn!(%error, "could not remove old lines from the logs of instances");
+        }
+    }
+}
+
+fn check(directories: &Directories, assignment: Option<&Assignment>) -> io::Result<()> {
+    // An older `pm` may have started the instance, or the disk may have been full.
+    for assigned in assignment.iter().flat_map(|all| &all.instances) {
+        if directories.instance(assigned.id).log().is_dir() {
+            describe(directories, assigned);
+        }
+    }
+    let mut all = changed(directories, Timestamp(0))?;
+    for log in &mut all {
+        // On a full disk, old lines must still be removed.
+        if let Err(error) = log.settle(wall_clock()) {
+            tracing::debug!(instance = %log.owner.instance, %error, "could not mark a log as settled");
+        }
+    }
+    let room = logs::disk_share(directories.root());
+    logs::enforce_retention(&all, wall_clock(), room)
+}

@@ -1,0 +1,135 @@
+//! The logs of removed instances, so that users can still read what an application printed while it was being stopped
+//! or scaled down, or when it failed to start.
+//!
+//! ```text
+//! <data>/instances/7/log ──(instance 7 is removed)──► <data>/logs/<application>/7
+//! ```
+//! [`instance_logs`](super::instance_logs) limits them. When an application is deleted, the assignments of the
+//! nodes that had its last instances name it, and these nodes remove its logs immediately. Other nodes remove them by
+//! age.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use common::id::{ApplicationId, InstanceId};
+use host::remove_if_present;
+use logs::list;
+
+/// The directory of kept logs.
+#[derive(Clone, Debug)]
+pub(crate) struct KeptLogs {
+    root: PathBuf,
+}
+
+impl KeptLogs {
+    pub(crate) const fn new(root: PathBuf) -> Self {
+        Self { root }
+    }
+
+    /// Moves the log of an instance that is being removed here. An instance without a log is not an error.
+    pub(crate) fn keep(
+        &self,
+        application: ApplicationId,
+        instance: InstanceId,
+        log_directory: &Path,
+    ) -> io::Result<()> {
+        if logs::length(log_directory)? == 0 {
+            return Ok(());
+        }
+        let place = self.of(application);
+        let kept = place.join(instance.to_string());
+        let take = || {
+            fs::create_dir_all(&place)?;
+            // The same instance may have left an earlier log here, if it was laid out twice.
+            remove_if_present(&kept)?;
+            fs::rename(log_directory, &kept)
+        };
+        match take() {
+            // The directory was empty, and `tidy` has just removed it.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => take(),
+            taken => taken,
+        }
+    }
+
+    /// The log of a removed instance.
+    pub(crate) fn find(&self, instance: InstanceId) -> Option<PathBuf> {
+        let name = instance.to_string();
+        let places = list(&self.root).ok()?.into_iter();
+        places
+            .map(|place| place.join(&name))
+            .find(|log| log.is_dir())
+    }
+
+    /// Removes the logs of deleted applications, and the directories of applications without logs.
+    pub(crate) fn tidy(&self, deleted: &[ApplicationId]) -> io::Result<()> {
+        for application in deleted {
+            remove_if_present(&self.of(*application))?;
+        }
+        let places = list(&self.root)?;
+        places.iter().try_for_each(|place| remove_if_empty(place))
+    }
+
+    fn of(&self, application: ApplicationId) -> PathBuf {
+        self.root.join(application.to_string())
+    }
+}
+
+/// Removes a directory, unless a log has just been moved into it.
+fn remove_if_empty(place: &Path) -> io::Result<()> {
+    match fs::remove_dir(place) {
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::NotFound
+            ) =>
+        {
+            Ok(())
+        }
+        removed => removed,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SHOP: ApplicationId = ApplicationId(5);
+
+    fn kept(place: &tempfile::TempDir) -> KeptLogs {
+        KeptLogs::new(place.path().join("logs"))
+    }
+
+    /// The log of an instance that is being removed.
+    fn keep(place: &tempfile::TempDir, application: ApplicationId, instance: u64, text: &str) {
+        let log = place.path().join("instances/log");
+        fs::create_dir_all(&log).unwrap();
+        fs::write(logs::segment_path(&log, 0), text).unwrap();
+        let kept = kept(place);
+        kept.keep(application, InstanceId(instance), &log).unwrap();
+    }
+
+    fn read(place: &tempfile::TempDir, instance: u64) -> Option<String> {
+        let found = kept(place).find(InstanceId(instance))?;
+        let chunk = logs::read(&found, 0, 1 << 20).unwrap();
+        Some(String::from_utf8(chunk.bytes).unwrap())
+    }
+
+    #[test]
+    fn log_is_found_by_its_instance_until_the_application_is_deleted() {
+        let place = tempfile::tempdir().unwrap();
+        assert_eq!(read(&place, 1), None);
+        kept(&place).tidy(&[SHOP]).unwrap();
+
+        keep(&place, SHOP, 1, "one");
+        keep(&place, SHOP, 2, "");
+        keep(&place, ApplicationId(6), 3, "three");
+        keep(&place, SHOP, 1, "one again");
+        kept(&place).tidy(&[]).unwrap();
+
+        assert_eq!(read(&place, 1).unwrap(), "one again");
+        assert_eq!(read(&place, 2), None, "it has said nothing");
+        kept(&place).tidy(&[SHOP]).unwrap();
+        assert_eq!(read(&place, 1), None);
+        assert_eq!(read(&place, 3).unwrap(), "three");
+    }
+}

@@ -1,0 +1,465 @@
+//! The packages on this node. Each is fetched, verified and unpacked once, then kept for a while.
+//!
+//! ```text
+//! download ──► partial/<digest>.package ──verify──► unpack ──► partial/<digest>.tree ──rename──► <digest>/
+//!  (resumes)                              (P3)       (P1, P2)
+//! ```
+//! However many instances need a package at the same time, one task fetches it and all share the result. A tree under
+//! its final name is complete. Nothing ever runs in it, because instances get copies. A killed heart leaves a partial
+//! download, which is resumed, or a partial tree, which is removed.
+
+mod cache;
+mod download;
+
+use std::collections::{BTreeSet, HashMap};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::SystemTime;
+
+use common::application::image::ImageSpec;
+use common::assignment::{PackageReference, Subject};
+use common::digest::Digest;
+use common::id::ApplicationId;
+use common::instance::{Failure, FailureCode};
+use common::size::ByteSize;
+use host::{is_full, remove_if_present};
+use pacemaker_client::Client;
+use package::{Limits, UnpackError};
+use tokio::sync::{Semaphore, watch};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::image::{StoredImage, UnpackTarget, unusable};
+use crate::crash_point::{Crash, CrashPoint};
+use crate::failure::{failure, failure_of};
+use crate::machine::directories::{Directories, WorkDirectory};
+use crate::machine::disk_space::{DiskSpace, shares_blocks};
+use crate::sandbox::owners;
+
+pub(crate) use cache::PackageMetadata;
+
+/// Packages fetched and unpacked at once: enough to saturate the network and one core.
+const FETCHES_AT_ONCE: usize = 4;
+
+/// If the disk has room for fewer copies than this, copies are made one after the other, because several may be
+/// requested at once.
+const ROOMY_COPIES: u64 = 4;
+
+type Outcome = Option<Result<(), Failure>>;
+
+/// All packages that this node has or is fetching.
+#[derive(Debug)]
+pub(crate) struct Packages {
+    directories: Directories,
+    client: Client,
+    crash: Crash,
+    boot_id: String,
+    shutdown: CancellationToken,
+    tasks: TaskTracker,
+    permits: Semaphore,
+    /// Running fetches.
+    fetching: Mutex<HashMap<Digest, watch::Receiver<Outcome>>>,
+    /// How many callers use each tree, which must not be removed meanwhile.
+    leases: Mutex<HashMap<Digest, usize>>,
+    /// The packages that the last assignment needs. Others are removed when disk space is short.
+    needed: Mutex<BTreeSet<Digest>>,
+    /// The application of each package that an assignment has named since the start.
+    owners: Mutex<HashMap<Digest, ApplicationId>>,
+    /// Held while copying with little disk space left: two copies would both rely on the same free space.
+    tight_copy: Mutex<()>,
+    /// True once the disk has failed to write something.
+    unflushed: AtomicBool,
+}
+
+/// Prevents the removal of a package's tree until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Lease {
+    packages: Arc<Packages>,
+    digest: Digest,
+}
+
+impl Lease {
+    /// The unpacked tree.
+    pub(crate) fn tree(&self) -> PathBuf {
+        self.packages.directories.package(&self.digest).join("tree")
+    }
+
+    /// Puts the files that a process of this runtime sees at `target`: those of its image, or else a copy of the tree.
+    /// Leaves nothing behind if it fails. Blocks.
+    pub(crate) fn lay_out(
+        &self,
+        image: Option<&ImageSpec>,
+        target: &Path,
+        subject: &Subject,
+        owner: Option<u32>,
+    ) -> Result<(), Failure> {
+        let deployed = package::time_of_deployment(subject);
+        let Some(image) = image else {
+            return self.copy_to(target, deployed, owner);
+        };
+        let room = self
+            .packages
+            .room(target.parent().expect("a copy has a name"))?;
+        let owners = owner.map(|root| owners(subject.application_id, root));
+        let unpack = UnpackTarget {
+            root: target,
+            owners,
+            room: room.left(),
+            deployed,
+        };
+        StoredImage::open(&self.tree(), image)
+            .and_then(|stored| stored.unpack(&unpack))
+            .map_err(|error| {
+                if let Err(error) = remove_if_present(target) {
+                    tracing::warn!(%error, "could not remove an incomplete image");
+                }
+                let cause = error.get_ref().and_then(|inner| inner.downcast_ref());
+                match cause {
+                    Some(UnpackError::LimitExceeded { limit, .. }) if *limit == unpack.room => {
+                        room.shortage(&format!("needs more than {}", ByteSize(*limit)))
+                    }
+                    Some(UnpackError::StorageFull { .. }) => room.is_used_up(),
+                    _ => unusable(image, &error),
+                }
+            })
+    }
+
+    /// Copies the configuration of an image in the package to the directory of a process. Blocks.
+    pub(crate) fn save_config(
+        &self,
+        image: Option<&ImageSpec>,
+        directory: &WorkDirectory,
+    ) -> Result<(), Failure> {
+        image.map_or(Ok(()), |image| {
+            let saved = StoredImage::open(&self.tree(), image)
+                .and_then(|stored| stored.save_config(directory));
+            saved.map_err(|error| unusable(image, &error))
+        })
+    }
+
+    /// Copies the tree to `target`, whose parent must exist, if enough disk space is left. Leaves nothing behind if it
+    /// fails. Blocks.
+    fn copy_to(
+        &self,
+        target: &Path,
+        deployed: SystemTime,
+        owner: Option<u32>,
+    ) -> Result<(), Failure> {
+        let package = self.packages.directories.package(&self.digest);
+        let place = target.parent().expect("a copy has a name");
+        let room = self.packages.room(place)?;
+        let about = PackageMetadata::read(&package).map_err(|error| room.failure(&error))?;
+        let is_tight = room.left() < about.bytes.saturating_mul(ROOMY_COPIES);
+        let tight_copy = &self.packages.tight_copy;
+        let _alone = is_tight.then(|| tight_copy.lock().unwrap_or_else(PoisonError::into_inner));
+        if room.left() < about.bytes && !shares_blocks(&package.join(cache::ABOUT), place) {
+            self.packages.make_room(&room, about.bytes)?;
+        }
+        package::copy_tree(&self.tree(), target, deployed, owner).map_err(|error| {
+            if let Err(error) = remove_if_present(target) {
+                tracing::warn!(%error, "could not remove an incomplete copy of a package");
+            }
+            room.failure(&error)
+        })
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        let mut leases = self
+            .packages
+            .leases
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if let Some(count) = leases.get_mut(&self.digest) {
+            *count -= 1;
+            if *count == 0 {
+                leases.remove(&self.digest);
+            }
+        }
+    }
+}
+
+impl Packages {
+    pub(crate) fn new(
+        directories: Directories,
+        client: Client,
+        crash: Crash,
+        boot_id: String,
+        shutdown: CancellationToken,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            directories,
+            client,
+            crash,
+            boot_id,
+            shutdown,
+            tasks: TaskTracker::new(),
+            permits: Semaphore::new(FETCHES_AT_ONCE),
+            fetching: Mutex::default(),
+            leases: Mutex::default(),
+            owners: Mutex::default(),
+            needed: Mutex::default(),
+            tight_copy: Mutex::default(),
+            unflushed: AtomicBool::new(false),
+        })
+    }
+
+    /// Makes sure that a package is unpacked on this node, and keeps it there for the caller.
+    ///
+    /// # Errors
+    /// [`FailureCode::Aborted`] if `cancelled` comes first; otherwise why the package is unavailable.
+    pub(crate) async fn ensure(
+        self: &Arc<Self>,
+        package: &PackageReference,
+        cancelled: &CancellationToken,
+    ) -> Result<Lease, Failure> {
+        let lease = self.lease(&package.digest);
+        if lease.tree().is_dir() {
+            self.touch(&package.digest);
+            return Ok(lease);
+        }
+        let mut outcome = self.join_fetch(package);
+        let aborted = || failure(FailureCode::Aborted, "the download was canceled");
+        tokio::select! {
+            () = cancelled.cancelled() => Err(aborted()),
+            done = outcome.wait_for(Option::is_some) => match done.as_deref() {
+                Ok(Some(Ok(()))) => Ok(lease),
+                Ok(Some(Err(failure))) => Err(failure.clone()),
+                Ok(None) | Err(_) => Err(aborted()),
+            },
+        }
+    }
+
+    /// Waits until all fetches have ended, which is soon after the heart shuts down.
+    pub(crate) async fn finish(&self) {
+        self.tasks.close();
+        self.tasks.wait().await;
+    }
+
+    fn lease(self: &Arc<Self>, digest: &Digest) -> Lease {
+        let mut leases = self.leases.lock().unwrap_or_else(PoisonError::into_inner);
+        *leases.entry(digest.clone()).or_default() += 1;
+        drop(leases);
+        Lease {
+            packages: Arc::clone(self),
+            digest: digest.clone(),
+        }
+    }
+
+    /// Joins a running fetch of the package, or starts one.
+    fn join_fetch(self: &Arc<Self>, package: &PackageReference) -> watch::Receiver<Outcome> {
+        let mut fetching = self.fetching.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(under_way) = fetching.get(&package.digest)
+            // Ignore a fetch that has just ended: it may have failed.
+            && under_way.borrow().is_none()
+            && under_way.has_changed().is_ok()
+        {
+            return under_way.clone();
+        }
+        let (sender, receiver) = watch::channel(None);
+        // `abandoned` ignores the receiver in this map, so a fetch without other receivers stops.
+        fetching.insert(package.digest.clone(), receiver.clone());
+        let packages = Arc::clone(self);
+        let package = package.clone();
+        self.tasks.spawn(async move {
+            let result = packages.fetch(&package, &sender).await;
+            packages
+                .fetching
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .remove(&package.digest);
+            sender.send_replace(Some(result));
+        });
+        receiver
+    }
+
+    async fn fetch(
+        self: &Arc<Self>,
+        package: &PackageReference,
+        outcome: &watch::Sender<Outcome>,
+    ) -> Result<(), Failure> {
+        let permit = self.permits.acquire().await;
+        let _permit = permit.expect("the semaphore is never closed");
+        self.make_room_for(package).await?;
+        let file = tokio::select! {
+            file = self.download(package) => match file {
+                Err(failure) if failure.code == FailureCode::Disk => {
+                    // The partial download may be what fills the disk.
+                    tokio::fs::remove_file(self.download_path(package)).await.ok();
+                    return Err(failure);
+                }
+                file => file?,
+            },
+            () = abandoned(outcome) => {
+                return Err(failure(FailureCode::Aborted, "the package is not needed any more"));
+            }
+            () = self.shutdown.cancelled() => {
+                return Err(failure(FailureCode::Aborted, "the agent is shutting down"));
+            }
+        };
+        self.crash.at(CrashPoint::AfterVerify);
+        self.unpack(package, file).await
+    }
+
+    /// Checks that there is room for at least the package and a tree of the same size, because both exist while it is
+    /// unpacked.
+    async fn make_room_for(self: &Arc<Self>, package: &PackageReference) -> Result<(), Failure> {
+        let (packages, package) = (Arc::clone(self), package.clone());
+        blocking(move || {
+            let room = packages.room(&packages.directories.partial_packages())?;
+            let arrived = std::fs::metadata(packages.download_path(&package));
+            let arrived = arrived.map_or(0, |file| file.len());
+            let needed = package.size.saturating_mul(2).saturating_sub(arrived);
+            packages.make_room(&room, needed)
+        })
+        .await
+    }
+
+    /// Checks that this many bytes fit, after removing unused packages if necessary. Blocks.
+    fn make_room(&self, room: &DiskSpace, needed: u64) -> Result<(), Failure> {
+        if room.check(needed).is_ok() {
+            return Ok(());
+        }
+        self.evict_or_warn();
+        room.check(needed)
+    }
+
+    fn evict_or_warn(&self) {
+        if let Err(error) = self.evict_all() {
+            tracing::warn!(%error, "could not remove unused packages");
+        }
+    }
+
+    /// The free space for one of the heart's directories.
+    fn room(&self, place: &Path) -> Result<DiskSpace, Failure> {
+        DiskSpace::of(place, self.directories.root())
+            .map_err(|error| failure_of(FailureCode::Disk, &error))
+    }
+
+    /// Unpacks under a temporary name, then renames: a tree under its final name is complete.
+    async fn unpack(
+        self: &Arc<Self>,
+        package: &PackageReference,
+        file: PathBuf,
+    ) -> Result<(), Failure> {
+        let (packages, package) = (Arc::clone(self), package.clone());
+        blocking(move || {
+            let place = packages.directories.partial_packages();
+            let partial = place.join(format!("{}.tree", package.digest));
+            let room = packages.room(&place)?;
+            let unpack = || {
+                let limits = Limits {
+                    total_bytes: Limits::default().total_bytes.min(room.left()),
+                    ..Limits::default()
+                };
+                let unpacked = packages.unpack_to(&partial, &package, &file, &limits);
+                unpacked.map_err(|error| (error, limits))
+            };
+            let mut unpacked = unpack();
+            if let Err((error, limits)) = &unpacked
+                && error.is_for_lack_of_room(limits)
+            {
+                remove_if_present(&partial).map_err(|error| room.failure(&error))?;
+                packages.evict_or_warn();
+                unpacked = unpack();
+            }
+            let Err((error, limits)) = unpacked else {
+                return Ok(());
+            };
+            // Remove these first, so that the message is right about the free space.
+            for debris in [&partial, &file] {
+                remove_if_present(debris).map_err(|error| room.failure(&error))?;
+            }
+            Err(match &error {
+                UnusablePackage::Archive(UnpackError::LimitExceeded { limit, .. })
+                    if error.is_for_lack_of_room(&limits) =>
+                {
+                    let needed = limit.saturating_add(package.size);
+                    room.shortage(&format!("needs more than {}", ByteSize(needed)))
+                }
+                UnusablePackage::Archive(UnpackError::StorageFull { .. }) => room.is_used_up(),
+                UnusablePackage::Archive(error) => unpack_failure(error),
+                UnusablePackage::Disk(error) => room.failure(error),
+            })
+        })
+        .await
+    }
+
+    fn unpack_to(
+        &self,
+        partial: &Path,
+        package: &PackageReference,
+        file: &Path,
+        limits: &Limits,
+    ) -> Result<(), UnusablePackage> {
+        remove_if_present(partial)?;
+        std::fs::create_dir_all(partial)?;
+        let archive = std::fs::File::open(file)?;
+        let summary = package::unpack(archive, &partial.join("tree"), limits)?;
+        self.crash.at(CrashPoint::AfterUnpack);
+        PackageMetadata::new(&summary, self.boot_id.clone()).write(partial)?;
+        std::fs::rename(partial, self.directories.package(&package.digest))?;
+        self.crash.at(CrashPoint::AfterRename);
+        std::fs::remove_file(file)?;
+        Ok(())
+    }
+}
+
+/// Why a downloaded package cannot be used.
+#[derive(Debug, thiserror::Error)]
+enum UnusablePackage {
+    #[error(transparent)]
+    Archive(#[from] UnpackError),
+    #[error(transparent)]
+    Disk(#[from] std::io::Error),
+}
+
+impl UnusablePackage {
+    /// True if more disk space would help. `limits` are those that it was unpacked with.
+    fn is_for_lack_of_room(&self, limits: &Limits) -> bool {
+        match self {
+            Self::Archive(UnpackError::LimitExceeded { limit, .. }) => {
+                *limit == limits.total_bytes && *limits != Limits::default()
+            }
+            Self::Archive(UnpackError::StorageFull { .. }) => true,
+            Self::Archive(_) => false,
+            Self::Disk(error) => is_full(error),
+        }
+    }
+}
+
+/// Runs blocking work on another thread.
+async fn blocking(
+    work: impl FnOnce() -> Result<(), Failure> + Send + 'static,
+) -> Result<(), Failure> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|error| failure_of(FailureCode::Disk, &error))?
+}
+
+/// Resolves when only the map of fetches has a receiver left.
+async fn abandoned(outcome: &watch::Sender<Outcome>) {
+    let mut looks = tokio::time::interval(ABANDONED_EVERY);
+    loop {
+        looks.tick().await;
+        if outcome.receiver_count() <= 1 {
+            return;
+        }
+    }
+}
+
+/// How often a download checks whether anything still waits for it.
+const ABANDONED_EVERY: std::time::Duration = std::time::Duration::from_millis(500);
+
+fn unpack_failure(error: &UnpackError) -> Failure {
+    let code = match error {
+        UnpackError::Refused { .. } | UnpackError::LimitExceeded { .. } => {
+            FailureCode::PackageRefused
+        }
+        UnpackError::Damaged { .. } => FailureCode::PackageDamaged,
+        UnpackError::StorageFull { .. } | UnpackError::Write { .. } => FailureCode::Disk,
+    };
+    failure_of(code, error)
+}

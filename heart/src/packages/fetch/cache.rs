@@ -1,0 +1,271 @@
+//! Which unused packages stay on the node, and which are removed.
+
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::path::Path;
+use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
+use std::time::SystemTime;
+use std::{fs, io};
+
+use common::assignment::Assignment;
+use common::digest::Digest;
+use host::remove_if_present;
+use package::Summary;
+use serde::{Deserialize, Serialize};
+
+use super::Packages;
+use crate::machine::disk_usage::disk_fill;
+
+/// How many unused packages to keep for a rollback or the next instance.
+const KEPT_UNUSED: usize = 16;
+
+/// How much disk space these packages may use, unpacked.
+const KEPT_UNUSED_BYTES: u64 = 2 << 30;
+
+/// The name of the file next to a tree.
+pub(super) const ABOUT: &str = "about.json";
+
+/// The size and state of an unpacked package.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PackageMetadata {
+    /// The disk space that its files use.
+    pub(crate) bytes: u64,
+    /// The boot in which it was unpacked.
+    pub(crate) boot_id: String,
+    /// True if it is certainly on disk, so that it can be used after a reboot.
+    pub(crate) is_synced: bool,
+}
+
+impl PackageMetadata {
+    pub(crate) fn new(summary: &Summary, boot_id: String) -> Self {
+        Self {
+            bytes: summary.bytes_on_disk,
+            boot_id,
+            is_synced: false,
+        }
+    }
+
+    /// Writes the record into a package's directory.
+    pub(crate) fn write(&self, directory: &Path) -> io::Result<()> {
+        let temporary = directory.join("about.json.partial");
+        fs::write(&temporary, serde_json::to_vec(self)?)?;
+        fs::rename(temporary, directory.join(ABOUT))
+    }
+
+    /// Reads the record from a package's directory.
+    pub(crate) fn read(directory: &Path) -> io::Result<Self> {
+        Ok(serde_json::from_slice(&fs::read(directory.join(ABOUT))?)?)
+    }
+}
+
+/// A package that nothing needs.
+struct UnusedPackage {
+    digest: Digest,
+    bytes: u64,
+    used: SystemTime,
+}
+
+impl Packages {
+    /// Records the application of each package in an assignment. Returns the packages of deleted applications.
+    pub(crate) fn note_owners(&self, assignment: &Assignment) -> Vec<Digest> {
+        let mut owners = self.owners.lock().unwrap_or_else(PoisonError::into_inner);
+        let instances = assignment
+            .instances
+            .iter()
+            .map(|one| (&one.package, &one.subject));
+        let builds = assignment
+            .builds
+            .iter()
+            .map(|one| (&one.source, &one.subject));
+        let used = instances.chain(builds);
+        owners.extend(
+            used.map(|(package, subject)| (package.digest.clone(), subject.application_id)),
+        );
+        let deleted = owners
+            .iter()
+            .filter(|(_, owner)| assignment.deleted_applications.contains(owner));
+        deleted.map(|(digest, _)| digest.clone()).collect()
+    }
+
+    /// Removes packages that are not in `needed`, except the most recently used ones. These are removed too if they are
+    /// among the `orphans` of deleted applications, or if the disk is crowded.
+    ///
+    /// Blocks.
+    pub(crate) fn evict(&self, needed: &BTreeSet<Digest>, orphans: &[Digest]) -> io::Result<()> {
+        needed.clone_into(&mut self.needed.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut unused = self.unused(needed)?;
+        unused.sort_by_key(|package| std::cmp::Reverse(package.used));
+        let is_crowded = disk_fill(&self.directories.packages()).excess() > 0;
+        let mut bytes = 0;
+        for (index, package) in unused.iter().enumerate() {
+            bytes += package.bytes;
+            let is_surplus = index >= KEPT_UNUSED || bytes > KEPT_UNUSED_BYTES;
+            if is_surplus || is_crowded || orphans.contains(&package.digest) {
+                self.remove(&package.digest)?;
+                let mut owners = self.owners.lock().unwrap_or_else(PoisonError::into_inner);
+                owners.remove(&package.digest);
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes all packages that the last assignment does not need, to make room for another.
+    ///
+    /// Blocks.
+    pub(super) fn evict_all(&self) -> io::Result<()> {
+        let needed = self
+            .needed
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
+        for package in self.unused(&needed)? {
+            self.remove(&package.digest)?;
+        }
+        Ok(())
+    }
+
+    /// Flushes the disk, and records that the packages unpacked before this call are on it. Blocks.
+    ///
+    /// This flushes the whole file system, including the trees that were copied from packages. Returns false if the
+    /// disk has failed to write something in this boot: the kernel reports that only once, without naming the file,
+    /// and the next flush succeeds although data is missing.
+    pub(crate) fn sync(&self) -> io::Result<bool> {
+        if self.is_unflushed() {
+            return Ok(false);
+        }
+        let fresh: Vec<_> = self
+            .complete()?
+            .into_iter()
+            .map(|digest| self.directories.package(&digest))
+            .filter_map(|directory| Some((PackageMetadata::read(&directory).ok()?, directory)))
+            .filter(|(about, _)| !about.is_synced)
+            .collect();
+        rustix::fs::syncfs(fs::File::open(self.directories.root())?)
+            .inspect_err(|_| self.note_unflushed())?;
+        for (mut about, directory) in fresh {
+            about.is_synced = true;
+            match about.write(&directory) {
+                // The package has been evicted meanwhile.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                written => written?,
+            }
+        }
+        Ok(true)
+    }
+
+    /// True if this heart or an earlier one saw the disk fail to write something in this boot.
+    fn is_unflushed(&self) -> bool {
+        let noted = fs::read_to_string(self.directories.unflushed());
+        self.unflushed.load(Ordering::Relaxed) || noted.is_ok_and(|boot_id| boot_id == self.boot_id)
+    }
+
+    /// Records that the disk failed to write something, for the rest of this boot.
+    pub(crate) fn note_unflushed(&self) {
+        self.unflushed.store(true, Ordering::Relaxed);
+        // Only hearts of this boot read this, so it need not reach the disk.
+        if let Err(error) = fs::write(self.directories.unflushed(), &self.boot_id) {
+            tracing::error!(%error, "could not record that the disk failed to write something");
+        }
+    }
+
+    /// Removes what is unreliable: incomplete trees, and trees of an earlier boot that may not have reached the disk.
+    /// Call it before the heart starts working.
+    pub(crate) fn clean_up(&self) -> io::Result<()> {
+        fs::create_dir_all(self.directories.partial_packages())?;
+        for digest in self.complete()? {
+            let is_reliable = PackageMetadata::read(&self.directories.package(&digest))
+                .is_ok_and(|about| about.is_synced || about.boot_id == self.boot_id);
+            if is_reliable {
+                continue;
+            }
+            if let Err(error) = self.remove(&digest) {
+                if self.directories.package(&digest).exists() {
+                    // It would be considered complete.
+                    return Err(error);
+                }
+                tracing::error!(%digest, %error, "could not remove a package that may be incomplete");
+            }
+        }
+        for entry in fs::read_dir(self.directories.partial_packages())? {
+            let entry = entry?;
+            let is_of_use = partial_digest(&entry.file_name())
+                .is_some_and(|digest| !self.directories.package(&digest).exists());
+            let path = entry.path();
+            if !is_of_use && let Err(error) = remove_if_present(&path) {
+                tracing::error!(path = %path.display(), %error, "could not remove an incomplete download");
+            }
+        }
+        Ok(())
+    }
+
+    /// Records that a package has just been used.
+    pub(super) fn touch(&self, digest: &Digest) {
+        let touched = fs::File::open(self.directories.package(digest))
+            .and_then(|directory| directory.set_modified(SystemTime::now()));
+        if let Err(error) = touched {
+            tracing::debug!(%digest, %error, "could not record the use of a package");
+        }
+    }
+
+    /// Renames the tree first, so that a killed heart leaves no incomplete tree under its final name.
+    fn remove(&self, digest: &Digest) -> io::Result<()> {
+        let leases = self.leases.lock().unwrap_or_else(PoisonError::into_inner);
+        if leases.contains_key(digest) {
+            return Ok(());
+        }
+        let doomed = self
+            .directories
+            .partial_packages()
+            .join(format!("{digest}.removed"));
+        remove_if_present(&doomed)?;
+        fs::rename(self.directories.package(digest), &doomed)?;
+        drop(leases);
+        remove_if_present(&doomed)
+    }
+
+    fn unused(&self, needed: &BTreeSet<Digest>) -> io::Result<Vec<UnusedPackage>> {
+        let mut unused = Vec::new();
+        for digest in self.complete()? {
+            if needed.contains(&digest) {
+                continue;
+            }
+            let directory = self.directories.package(&digest);
+            unused.push(UnusedPackage {
+                bytes: PackageMetadata::read(&directory).map_or(0, |about| about.bytes),
+                used: fs::metadata(&directory)?.modified()?,
+                digest,
+            });
+        }
+        for entry in fs::read_dir(self.directories.partial_packages())? {
+            let entry = entry?;
+            let is_needed = partial_digest(&entry.file_name()).is_none_or(|digest| {
+                needed.contains(&digest)
+                    || self
+                        .leases
+                        .lock()
+                        .unwrap_or_else(PoisonError::into_inner)
+                        .contains_key(&digest)
+            });
+            if !is_needed {
+                remove_if_present(&entry.path())?;
+            }
+        }
+        Ok(unused)
+    }
+
+    /// The digests of all complete trees.
+    fn complete(&self) -> io::Result<Vec<Digest>> {
+        let mut digests = Vec::new();
+        for entry in fs::read_dir(self.directories.packages())? {
+            let name = entry?.file_name();
+            digests.extend(name.to_str().and_then(|name| name.parse().ok()));
+        }
+        Ok(digests)
+    }
+}
+
+/// The digest of the package whose download this file is.
+fn partial_digest(name: &OsStr) -> Option<Digest> {
+    name.to_str()?.strip_suffix(".package")?.parse().ok()
+}

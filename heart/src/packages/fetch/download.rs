@@ -1,0 +1,346 @@
+//! Downloads a package into a file and verifies it.
+//!
+//! An interrupted download, even one of a killed heart, resumes where it stopped. Bytes are hashed as they are
+//! written. A file that does not match its digest is deleted and never unpacked.
+
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use common::assignment::PackageReference;
+use common::digest::Hasher;
+use common::instance::{Failure, FailureCode};
+use futures_util::StreamExt as _;
+use host::{Backoff, is_full, remove_if_present};
+use tokio::fs::{File, OpenOptions};
+use tokio::io::AsyncWriteExt as _;
+use tokio::time::timeout;
+
+use super::Packages;
+use crate::crash_point::CrashPoint;
+use crate::failure::{failure, failure_of};
+
+/// How many attempts in a row may fail without receiving a byte. With the pauses between them, this is long enough for
+/// a pacemaker to restart or for a new leader to be elected.
+const ATTEMPTS: u32 = 6;
+
+/// The pauses between those attempts.
+const DOWNLOAD_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
+
+/// How long a download waits for the pacemaker. A stopped or unreachable pacemaker must not block one of the few
+/// permits: the next attempt may reach another one.
+#[derive(Clone, Copy)]
+struct DownloadTimeouts {
+    /// For the response.
+    answer: Duration,
+    /// For each further piece.
+    bytes: Duration,
+}
+
+/// The pacemaker only opens a file before it responds, which takes seconds on a busy disk. Gaps between bytes may be
+/// longer: after losing several packets in a row, TCP may wait more than ten seconds before it sends them again.
+const PATIENCE: DownloadTimeouts = DownloadTimeouts {
+    answer: Duration::from_secs(10),
+    bytes: Duration::from_secs(20),
+};
+
+/// How much of a partial file to hash at once.
+const READ_BYTES: usize = 64 * 1024;
+
+/// A partial download.
+struct Partial {
+    path: PathBuf,
+    file: File,
+    hasher: Hasher,
+    length: u64,
+}
+
+/// Why an attempt ended early.
+#[derive(Debug)]
+enum DownloadError {
+    /// The connection failed, or nothing arrived. Another attempt may succeed.
+    Off(Failure),
+    /// A disk error, a refusal, or too many bytes.
+    ForGood(Failure),
+}
+
+impl From<pacemaker_client::Error> for DownloadError {
+    fn from(error: pacemaker_client::Error) -> Self {
+        let failure = failure_of(FailureCode::FetchFailed, &error);
+        if error.is_unreachable() {
+            Self::Off(failure)
+        } else {
+            Self::ForGood(failure)
+        }
+    }
+}
+
+impl DownloadError {
+    fn silent(waited: Duration) -> Self {
+        let text =
+            format!("could not download the package: the pacemaker sent nothing for {waited:?}");
+        Self::Off(failure(FailureCode::FetchFailed, text))
+    }
+}
+
+impl Packages {
+    /// Downloads and verifies a package. Returns the path of the file.
+    ///
+    /// If the file came from several responses and is damaged, it is downloaded once more: one of the pacemakers may
+    /// have sent the beginning of a damaged copy before it noticed.
+    pub(super) async fn download(&self, package: &PackageReference) -> Result<PathBuf, Failure> {
+        let path = self.download_path(package);
+        let (pieced, downloaded) = self.download_to(&path, package).await?;
+        match downloaded.verify(package).await {
+            Err(failure) if pieced && failure.code == FailureCode::PackageDamaged => {
+                let (_, downloaded) = self.download_to(&path, package).await?;
+                downloaded.verify(package).await
+            }
+            verified => verified,
+        }
+    }
+
+    /// The path of the partial download.
+    pub(super) fn download_path(&self, package: &PackageReference) -> PathBuf {
+        let name = format!("{}.package", package.digest);
+        self.directories.partial_packages().join(name)
+    }
+
+    /// Downloads all bytes. Returns true if they came from several responses.
+    async fn download_to(
+        &self,
+        path: &Path,
+        package: &PackageReference,
+    ) -> Result<(bool, Partial), Failure> {
+        let mut partial = Partial::open(path.to_owned(), package.size)
+            .await
+            .map_err(|error| disk(&error))?;
+        let mut pieced = partial.length > 0;
+        let mut attempts = 0;
+        while partial.length < package.size {
+            let before = partial.length;
+            match self.download_some(package, &mut partial, PATIENCE).await {
+                Ok(()) => {}
+                Err(DownloadError::ForGood(failure)) => return Err(failure),
+                Err(DownloadError::Off(failure)) => {
+                    pieced |= partial.length > 0;
+                    attempts = if partial.length > before {
+                        1
+                    } else {
+                        attempts + 1
+                    };
+                    if attempts >= ATTEMPTS {
+                        return Err(failure);
+                    }
+                    pause(DOWNLOAD_BACKOFF.wait_after(attempts)).await;
+                }
+            }
+        }
+        self.crash.at(CrashPoint::AfterFetch);
+        Ok((pieced, partial))
+    }
+
+    async fn download_some(
+        &self,
+        package: &PackageReference,
+        partial: &mut Partial,
+        patience: DownloadTimeouts,
+    ) -> Result<(), DownloadError> {
+        let answer = self
+            .client
+            .download_package(&package.digest, partial.length);
+        let mut stream = timeout(patience.answer, answer)
+            .await
+            .map_err(|_| DownloadError::silent(patience.answer))??;
+        let before = partial.length;
+        while let Some(bytes) = timeout(patience.bytes, stream.next())
+            .await
+            .map_err(|_| DownloadError::silent(patience.bytes))?
+        {
+            let bytes = bytes?;
+            if partial.length + bytes.len() as u64 > package.size {
+                partial.discard().await.map_err(DownloadError::ForGood)?;
+                return Err(DownloadError::ForGood(damaged(
+                    package,
+                    "it is larger than expected",
+                )));
+            }
+            partial
+                .append(&bytes)
+                .await
+                .map_err(|error| DownloadError::ForGood(disk(&error)))?;
+            self.crash.at(CrashPoint::DuringFetch);
+        }
+        if partial.length == before {
+            partial.discard().await.map_err(DownloadError::ForGood)?;
+            return Err(DownloadError::ForGood(damaged(
+                package,
+                "it is smaller than expected",
+            )));
+        }
+        Ok(())
+    }
+}
+
+impl Partial {
+    /// Opens an existing partial file and hashes it. A file that is too long is replaced.
+    async fn open(path: PathBuf, size: u64) -> std::io::Result<Self> {
+        let hashing = path.clone();
+        let (hasher, length) = tokio::task::spawn_blocking(move || hash_existing(&hashing, size))
+            .await
+            .map_err(std::io::Error::other)??;
+        let file = OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(&path)
+            .await?;
+        Ok(Self {
+            path,
+            file,
+            hasher,
+            length,
+        })
+    }
+
+    async fn append(&mut self, bytes: &[u8]) -> std::io::Result<()> {
+        self.file.write_all(bytes).await?;
+        self.hasher.update(bytes);
+        self.length += bytes.len() as u64;
+        Ok(())
+    }
+
+    async fn verify(mut self, package: &PackageReference) -> Result<PathBuf, Failure> {
+        self.file.flush().await.map_err(|error| disk(&error))?;
+        if self.hasher.clone().finish() == package.digest {
+            return Ok(self.path);
+        }
+        self.discard().await?;
+        Err(damaged(package, "its digest is wrong"))
+    }
+
+    /// Deletes the file, so that the next attempt starts from the beginning.
+    async fn discard(&mut self) -> Result<(), Failure> {
+        tokio::fs::remove_file(&self.path)
+            .await
+            .map_err(|error| disk(&error))
+    }
+}
+
+fn hash_existing(path: &Path, size: u64) -> std::io::Result<(Hasher, u64)> {
+    let mut hasher = Hasher::default();
+    let mut file = match std::fs::File::open(path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok((hasher, 0)),
+        file => file?,
+    };
+    if file.metadata()?.len() > size {
+        remove_if_present(path)?;
+        return Ok((hasher, 0));
+    }
+    let mut length = 0;
+    let mut buffer = vec![0; READ_BYTES];
+    loop {
+        let count = file.read(&mut buffer)?;
+        if count == 0 {
+            return Ok((hasher, length));
+        }
+        hasher.update(&buffer[..count]);
+        length += count as u64;
+    }
+}
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the pause between two attempts of a bounded loop; callers can cancel meanwhile"
+)]
+async fn pause(duration: Duration) {
+    tokio::time::sleep(duration).await;
+}
+
+fn damaged(package: &PackageReference, reason: &str) -> Failure {
+    failure(
+        FailureCode::PackageDamaged,
+        format!("package {} is damaged: {reason}", package.digest),
+    )
+}
+
+fn disk(error: &std::io::Error) -> Failure {
+    let text = if is_full(error) {
+        "the disk became full while the package was downloaded: make room on it".to_owned()
+    } else {
+        format!("could not write the package to disk: {error}")
+    };
+    failure(FailureCode::Disk, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    use pacemaker_client::Client;
+    use tokio::io::AsyncReadExt as _;
+    use tokio::net::TcpListener;
+    use tokio_util::sync::CancellationToken;
+
+    use crate::crash_point::Crash;
+    use crate::machine::directories::Directories;
+    use crate::samples;
+
+    #[tokio::test]
+    async fn a_pacemaker_that_never_answers_is_given_up() {
+        let (failure, length) = download_from("").await;
+
+        assert!(failure.message.contains("for 100ms"), "{failure:?}");
+        assert_eq!(length, 0);
+    }
+
+    #[tokio::test]
+    async fn a_pacemaker_that_stops_sending_is_given_up_and_what_it_sent_is_kept() {
+        let begin = "HTTP/1.1 200 OK\r\ncontent-length: 7\r\n\r\ncon";
+
+        let (failure, length) = download_from(begin).await;
+
+        assert!(failure.message.contains("for 200ms"), "{failure:?}");
+        assert_eq!(length, 3);
+    }
+
+    /// Downloads from a pacemaker that sends `text` and then nothing. Returns the failure, and how many bytes are on
+    /// disk.
+    async fn download_from(text: &'static str) -> (Failure, u64) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint = format!("http://{}", listener.local_addr().unwrap());
+        let stopped = tokio::spawn(async move {
+            let (mut connection, _) = listener.accept().await.unwrap();
+            // The client rejects a response that arrives before its request.
+            connection.read_u8().await.unwrap();
+            connection.write_all(text.as_bytes()).await.unwrap();
+            // Keep the connection open until the client gives up.
+            connection.read_to_end(&mut Vec::new()).await.ok();
+        });
+        let place = tempfile::tempdir().unwrap();
+        let packages = Packages::new(
+            Directories::new(place.path().to_owned()),
+            Client::new(&[endpoint], "token").unwrap(),
+            Crash(None),
+            "boot".to_owned(),
+            CancellationToken::new(),
+        );
+        let package = samples::package("content");
+        let mut partial = Partial::open(place.path().join("partial"), package.size)
+            .await
+            .unwrap();
+        let patience = DownloadTimeouts {
+            answer: Duration::from_millis(100),
+            bytes: Duration::from_millis(200),
+        };
+
+        let broken = packages
+            .download_some(&package, &mut partial, patience)
+            .await
+            .unwrap_err();
+        stopped.await.unwrap();
+        let DownloadError::Off(failure) = broken else {
+            panic!("it is worth another try");
+        };
+        (failure, partial.length)
+    }
+}

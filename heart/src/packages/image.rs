@@ -1,0 +1,245 @@
+//! Container images on a node: from the layers in a package to a process.
+//!
+//! ```text
+//! package: .pm-images/<key>/{manifest.json, <digest>…} ──unpack──► the tree of a version ──► the root of a sandbox
+//! ```
+//! A package has the layers as the registry or `buildah` wrote them, which keeps owners and hard links without another
+//! format. Nothing in them is trusted. `launch` turns the configuration into a sandbox, and `volumes` fills new volumes.
+
+pub(crate) mod accounts;
+pub(crate) mod volumes;
+
+use std::fmt::Write as _;
+use std::fs::{self, File, Permissions};
+use std::io::{self, Read as _};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::time::SystemTime;
+
+use common::application::image::{Ability, ImageConfig, ImageSpec};
+use common::instance::{Failure, FailureCode};
+use common::peers::AssignedNetwork;
+use host::own;
+use pacemaker_client::registry::{CONFIG_MAX_BYTES, LAYERS_MAX};
+use package::{ImageTree, Limits, Owners};
+use rustix::fs::OFlags;
+use rustix::io::Errno;
+use rustix::process::geteuid;
+use serde::Deserialize;
+
+use crate::failure::failure;
+use crate::machine::directories::WorkDirectory;
+use crate::process::shim::find_tool;
+use crate::sandbox::{name_of, open_below};
+
+/// The directory of a package with its images.
+pub(crate) const IMAGES: &str = ".pm-images";
+
+/// The file that lists the parts of an image.
+pub(crate) const MANIFEST: &str = "manifest.json";
+
+/// The abilities of this node.
+pub(crate) fn abilities() -> impl Iterator<Item = Ability> {
+    let as_root = |program| geteuid().is_root() && find_tool(program).is_some();
+    [
+        (Ability::Network, supports_own_networks()),
+        (Ability::Buildah, as_root("buildah")),
+        // The layer covers only `/usr`, so `/bin` and `/lib` must be in it.
+        (
+            Ability::Apt,
+            as_root("apt-get") && Path::new("/lib").is_symlink(),
+        ),
+    ]
+    .into_iter()
+    .filter_map(|(ability, has_it)| has_it.then_some(ability))
+}
+
+/// The failure on a node that cannot isolate applications.
+pub(crate) fn needs_sandbox() -> Failure {
+    let text =
+        "images, `apt` and `port` need a sandbox, which this node lacks: `pm node show` says why";
+    failure(FailureCode::Unsupported, text)
+}
+
+#[derive(Debug, Deserialize)]
+struct Manifest {
+    config: Blob,
+    layers: Vec<Blob>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Blob {
+    digest: String,
+}
+
+/// The name of the file with a part of an image; none for an invalid digest.
+pub(crate) fn blob_name(digest: &str) -> Option<&str> {
+    let (_, digits) = digest.split_once(':')?;
+    (!digits.is_empty() && digits.bytes().all(|digit| digit.is_ascii_hexdigit())).then_some(digits)
+}
+
+/// An image in a package.
+#[derive(Debug)]
+pub(crate) struct StoredImage<'a> {
+    spec: &'a ImageSpec,
+    package: File,
+    manifest: Manifest,
+}
+
+/// The place for the files of an image.
+#[derive(Debug)]
+pub(crate) struct UnpackTarget<'a> {
+    /// The directory to create.
+    pub(crate) root: &'a Path,
+    pub(crate) owners: Option<Owners>,
+    /// The free space there.
+    pub(crate) room: u64,
+    /// The time for files of the source.
+    pub(crate) deployed: SystemTime,
+}
+
+impl<'a> StoredImage<'a> {
+    /// Opens an image in an unpacked package.
+    pub(crate) fn open(package: &Path, spec: &'a ImageSpec) -> io::Result<Self> {
+        let package = File::open(package)?;
+        let manifest: Manifest =
+            serde_json::from_slice(&read_small(open_part(&package, spec, MANIFEST)?)?)?;
+        if manifest.layers.len() > LAYERS_MAX {
+            return Err(io::Error::other(format!(
+                "it has more than {LAYERS_MAX} layers"
+            )));
+        }
+        Ok(Self {
+            spec,
+            package,
+            manifest,
+        })
+    }
+
+    fn blob(&self, blob: &Blob) -> io::Result<File> {
+        open_part(
+            &self.package,
+            self.spec,
+            blob_name(&blob.digest).ok_or(io::ErrorKind::InvalidData)?,
+        )
+    }
+
+    /// Its configuration.
+    pub(crate) fn config(&self) -> io::Result<ImageConfig> {
+        Ok(serde_json::from_slice(&read_small(
+            self.blob(&self.manifest.config)?,
+        )?)?)
+    }
+
+    /// Copies the configuration to the directory of an instance or a command, which outlives the package.
+    pub(crate) fn save_config(&self, directory: &WorkDirectory) -> io::Result<()> {
+        fs::write(
+            directory.image_config(),
+            read_small(self.blob(&self.manifest.config)?)?,
+        )
+    }
+
+    /// Applies its layers, and adds the files of the source. The caller must remove the directory after an error.
+    pub(crate) fn unpack(&self, target: &UnpackTarget<'_>) -> io::Result<()> {
+        fs::create_dir(target.root)?;
+        fs::set_permissions(target.root, Permissions::from_mode(0o755))?;
+        own(target.root, target.owners.map(|owners| owners.root))?;
+        let limits = Limits {
+            total_bytes: Limits::default().total_bytes.min(target.room),
+            ..Limits::default()
+        };
+        let mut tree = ImageTree::open(target.root, target.owners, limits)?;
+        for layer in &self.manifest.layers {
+            tree.apply(self.blob(layer)?).map_err(io::Error::other)?;
+        }
+        let account = accounts::find(&tree, self.spec, &self.config()?)?;
+        let owner = target
+            .owners
+            .map(|owners| owners.on_node(account.user.into()));
+        for (inside, source) in &self.spec.files {
+            let opened = open_below(&self.package, Path::new(source), OFlags::NONBLOCK);
+            // The first files of a volume are often ignored, and so not part of the source.
+            if matches!(opened, Err(Errno::NOENT))
+                && self
+                    .spec
+                    .volumes
+                    .iter()
+                    .any(|volume| volume.path == *inside)
+            {
+                continue;
+            }
+            let copied = opened.map_err(io::Error::from).and_then(|source| {
+                tree.replace(Path::new(inside), |path| {
+                    if source.metadata()?.is_dir() {
+                        return package::copy_tree(&name_of(&source), path, target.deployed, owner);
+                    }
+                    fs::copy(name_of(&source), path).and_then(|_| own(path, owner))
+                })
+            });
+            copied.map_err(|error| {
+                io::Error::other(format!(
+                    "could not copy `{source}` of the source to {inside}: {error}"
+                ))
+            })?;
+        }
+        Ok(())
+    }
+}
+
+/// The configuration that [`StoredImage::save_config`] has saved.
+pub(crate) fn saved_config(directory: &WorkDirectory) -> io::Result<ImageConfig> {
+    Ok(serde_json::from_slice(&fs::read(
+        directory.image_config(),
+    )?)?)
+}
+
+/// The failure of an image that could not be read or unpacked.
+pub(crate) fn unusable(spec: &ImageSpec, error: &io::Error) -> Failure {
+    let text = format!(
+        "could not use the image {}: {}",
+        spec.source,
+        host::error_chain(error)
+    );
+    failure(FailureCode::PackageRefused, text)
+}
+
+fn open_part(package: &File, spec: &ImageSpec, name: &str) -> io::Result<File> {
+    let path = Path::new(IMAGES).join(spec.source.key()).join(name);
+    Ok(open_below(package, &path, OFlags::NONBLOCK)?)
+}
+
+fn read_small(file: File) -> io::Result<Vec<u8>> {
+    let mut text = Vec::new();
+    file.take(CONFIG_MAX_BYTES).read_to_end(&mut text)?;
+    Ok(text)
+}
+
+/// True if this machine has what own networks need.
+pub(crate) fn supports_own_networks() -> bool {
+    let has = |name| find_tool(name).is_some();
+    let has_tun = || {
+        File::options()
+            .read(true)
+            .write(true)
+            .open("/dev/net/tun")
+            .is_ok()
+    };
+    has("ip")
+        && if geteuid().is_root() {
+            has("nft")
+        } else {
+            has("pasta") && has_tun()
+        }
+}
+
+/// The port of an image that names none. It is in `PORT` too.
+pub(crate) const DEFAULT_PORT: u16 = 8080;
+
+/// The port on which a program listens in its own network; none if it uses the machine's.
+pub(crate) fn own_port(
+    network: Option<&AssignedNetwork>,
+    directory: &WorkDirectory,
+) -> Option<u16> {
+    let of_image = || saved_config(directory).ok()?.port();
+    Some(network?.port.or_else(of_image).unwrap_or(DEFAULT_PORT))
+}

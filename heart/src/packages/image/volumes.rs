@@ -1,0 +1,73 @@
+//! Creates the volumes of an image. A new one starts with the image's files at its path, and later versions never
+//! change it.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown, symlink};
+use std::path::Path;
+
+use common::application::image::Volume;
+use host::{create_private_directory, own, remove_if_present, sync_directory};
+use package::ImageTree;
+use rustix::fs::{CWD, OFlags, RenameFlags, renameat_with, syncfs};
+
+use crate::sandbox::name_of;
+
+/// The directory next to the service in which a volume is filled. Only the heart can enter it.
+const STAGE: &str = "@filling";
+
+/// Creates a volume in `store`, unless it exists. If the image has no such directory, it is empty and belongs to
+/// `user`. Blocks.
+pub(crate) fn create(
+    volume: &Volume,
+    store: &Path,
+    tree: &ImageTree,
+    user: Option<u32>,
+) -> io::Result<()> {
+    let target = store.join(&volume.name);
+    if target.symlink_metadata().is_ok() {
+        return Ok(());
+    }
+    let stage = store.with_file_name(STAGE);
+    remove_if_present(&stage)?;
+    create_private_directory(&stage)?;
+    let filled = stage.join("volume");
+    match tree.resolve(Path::new(&volume.path), OFlags::DIRECTORY) {
+        Ok(original) => copy(&name_of(&original).join("."), &filled)?,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            fs::create_dir(&filled)?;
+            fs::set_permissions(&filled, fs::Permissions::from_mode(0o755))?;
+            own(&filled, user)?;
+        }
+        Err(error) => return Err(error),
+    }
+    // After a power cut, it must be complete or missing.
+    syncfs(File::open(&stage)?)?;
+    renameat_with(CWD, &filled, CWD, &target, RenameFlags::NOREPLACE)?;
+    sync_directory(store)?;
+    fs::remove_dir(stage)
+}
+
+/// Copies a file, a link or a directory with its owners, modes and times.
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    let metadata = from.symlink_metadata()?;
+    if metadata.is_symlink() {
+        symlink(fs::read_link(from)?, to)?;
+    } else if metadata.is_dir() {
+        fs::create_dir(to)?;
+        for entry in fs::read_dir(from)? {
+            let entry = entry?;
+            copy(&entry.path(), &to.join(entry.file_name()))?;
+        }
+    } else if metadata.is_file() {
+        fs::copy(from, to)?;
+    } else {
+        return Ok(());
+    }
+    lchown(to, Some(metadata.uid()), Some(metadata.gid()))?;
+    if metadata.is_symlink() {
+        return Ok(());
+    }
+    File::open(to)?.set_modified(metadata.modified()?)?;
+    fs::set_permissions(to, metadata.permissions())
+}

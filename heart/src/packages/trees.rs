@@ -1,0 +1,223 @@
+//! Unpacked versions: all instances of a version on this node read the same tree, and so do versions with the same
+//! files.
+//!
+//! ```text
+//! packages/<digest>/tree ──copy──► trees/<version>-<digest>-<user> ◄── instances/7/tree
+//!                                                                 ◄── instances/8/tree
+//! ```
+//! A tree belongs to its application's user, and has the times of its version. So the package itself cannot be used,
+//! because two applications may have the same one. A tree is needed as long as an instance links to it.
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+use std::{fs, io};
+
+use common::assignment::AssignedInstance;
+use common::digest::Digest;
+use common::instance::Failure;
+use host::remove_if_present;
+
+use crate::machine::directories::{Directories, WorkDirectory};
+
+/// How much of a digest to use in names. It distinguishes two packages of the same version, which can exist after
+/// restoring a backup.
+const DIGEST_CHARACTERS: usize = 16;
+
+/// The number of locks, so that trees of different versions can usually be created at the same time.
+const LOCKS: usize = 16;
+
+/// The trees of a heart.
+#[derive(Debug)]
+pub(crate) struct Trees {
+    directories: Directories,
+    /// Held while creating a tree. Other instances of the same version wait for it.
+    making: [Mutex<()>; LOCKS],
+    /// Held while changing or reading the links to trees.
+    links: Mutex<()>,
+}
+
+impl Trees {
+    pub(crate) fn new(directories: Directories) -> Self {
+        Self {
+            directories,
+            making: Default::default(),
+            links: Mutex::default(),
+        }
+    }
+
+    /// Links an instance to the tree of its version. `make` creates the tree if it does not exist. Blocks.
+    pub(crate) fn give(
+        &self,
+        assigned: &AssignedInstance,
+        directory: &WorkDirectory,
+        owner: Option<u32>,
+        make: impl FnOnce(&Path) -> Result<(), Failure>,
+        disk: impl Fn(io::Error) -> Failure,
+    ) -> Result<(), Failure> {
+        let subject = &assigned.subject;
+        // Versions with the same files share a tree, so a restart or a changed variable does not copy hundreds of
+        // megabytes again.
+        let version = subject.files_of.unwrap_or(subject.version_id);
+        let digest = assigned.package.digest.as_str();
+        let digest = &digest[..DIGEST_CHARACTERS.min(digest.len())];
+        // The owner is in the name, because a change of the node's configuration changes the application's user.
+        let mut name = format!("{version}-{digest}-{}", owner.unwrap_or_default());
+        if let Some(image) = assigned.runtime.image() {
+            // Types with the same image share a tree, unless they add different files.
+            let files = Digest::of(
+                format!("{:?}", (image.source.key(), &image.files, &image.user)).as_bytes(),
+            );
+            name = format!("{name}-{files}");
+        }
+        let link = || {
+            let _deciding = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+            remove_if_present(&directory.tree())?;
+            symlink(Path::new("../../trees").join(&name), directory.tree())?;
+            fs::create_dir_all(self.directories.trees())
+        };
+        link().map_err(&disk)?;
+        let turn = usize::try_from(version.0).unwrap_or_default() % LOCKS;
+        let _alone = self.making[turn]
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let tree = self.directories.trees().join(&name);
+        if tree.is_dir() {
+            return Ok(());
+        }
+        let partial = self.directories.trees().join(format!("{name}.partial"));
+        remove_if_present(&partial).map_err(&disk)?;
+        make(&partial)?;
+        fs::rename(partial, tree).map_err(&disk)
+    }
+
+    /// Removes trees that no instance uses. Blocks.
+    pub(crate) fn sweep(&self) -> io::Result<()> {
+        let mut unneeded = Vec::new();
+        {
+            let _deciding = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+            let needed = self.needed()?;
+            for name in names(&self.directories.trees())? {
+                let tree = self.directories.trees().join(&name);
+                let is_whole = tree.extension().is_none();
+                if is_whole && !needed.contains(&name) {
+                    // Instances that are laid out from now on do not find it, and create it again.
+                    let doomed = tree.with_extension("removed");
+                    remove_if_present(&doomed)?;
+                    fs::rename(&tree, &doomed)?;
+                    unneeded.push(doomed);
+                }
+            }
+        }
+        unneeded
+            .iter()
+            .try_for_each(|doomed| remove_if_present(doomed))
+    }
+
+    /// Removes the incomplete trees of a killed heart, then those that no instance uses.
+    pub(crate) fn clean_up(&self) -> io::Result<()> {
+        for name in names(&self.directories.trees())? {
+            let path = self.directories.trees().join(name);
+            if path.extension().is_some() {
+                remove_if_present(&path)?;
+            }
+        }
+        self.sweep()
+    }
+
+    fn needed(&self) -> io::Result<BTreeSet<OsString>> {
+        let instances = names(&self.directories.instances())?;
+        let links = instances.into_iter().filter_map(|name| {
+            let directory = WorkDirectory::at(self.directories.instances().join(name));
+            fs::read_link(directory.tree()).ok()
+        });
+        let names = links.filter_map(|link| link.file_name().map(ToOwned::to_owned));
+        Ok(names.collect())
+    }
+}
+
+/// The names in a directory; none if it does not exist.
+fn names(directory: &Path) -> io::Result<Vec<OsString>> {
+    match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries?.map(|entry| Ok(entry?.file_name())).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+
+    use common::id::VersionId;
+    use common::instance::FailureCode;
+
+    use super::*;
+    use crate::failure::failure_of;
+    use crate::samples;
+
+    #[expect(
+        clippy::needless_pass_by_value,
+        reason = "the signature that `map_err` needs"
+    )]
+    fn disk(error: io::Error) -> Failure {
+        failure_of(FailureCode::Disk, &error)
+    }
+
+    /// Links an instance to its tree. Returns true if the tree had to be created.
+    fn give(trees: &Trees, id: u64) -> (bool, WorkDirectory) {
+        let assigned = samples::instance(id);
+        let directory = trees.directories.instance(assigned.id);
+        fs::create_dir_all(directory.root()).unwrap();
+        let mut is_made = false;
+        let make = |path: &Path| {
+            is_made = true;
+            fs::create_dir(path).map_err(disk)
+        };
+        trees.give(&assigned, &directory, None, make, disk).unwrap();
+        (is_made, directory)
+    }
+
+    #[test]
+    fn version_that_repeats_another_reads_the_same_tree() {
+        let place = tempfile::tempdir().unwrap();
+        let trees = Trees::new(Directories::new(place.path().to_owned()));
+        let (is_made, _) = give(&trees, 1);
+        assert!(is_made);
+        let mut assigned = samples::instance(2);
+        assigned.subject.files_of = Some(assigned.subject.version_id);
+        assigned.subject.version_id = VersionId(99);
+        let directory = trees.directories.instance(assigned.id);
+        fs::create_dir_all(directory.root()).unwrap();
+
+        let make = |_: &Path| unreachable!("it is there");
+        trees.give(&assigned, &directory, None, make, disk).unwrap();
+
+        assert!(directory.tree().is_dir());
+    }
+
+    fn left(trees: &Trees) -> Vec<PathBuf> {
+        let names = names(&trees.directories.trees()).unwrap();
+        names.into_iter().map(PathBuf::from).collect()
+    }
+
+    #[test]
+    fn tree_is_made_once_and_stays_as_long_as_an_instance_has_it() {
+        let place = tempfile::tempdir().unwrap();
+        let trees = Trees::new(Directories::new(place.path().to_owned()));
+
+        let (is_made, first) = give(&trees, 1);
+        assert!(is_made && first.tree().is_dir());
+        let (is_made, second) = give(&trees, 2);
+        assert!(!is_made);
+        remove_if_present(first.root()).unwrap();
+        trees.sweep().unwrap();
+        assert!(second.tree().is_dir());
+
+        remove_if_present(second.root()).unwrap();
+        fs::create_dir(trees.directories.trees().join("7-half.partial")).unwrap();
+        trees.clean_up().unwrap();
+        assert!(left(&trees).is_empty(), "{:?}", left(&trees));
+    }
+}

@@ -1,0 +1,8 @@
+//! One run of a program: its environment, its shim, and its end.
+
+pub(crate) mod ending;
+pub(crate) mod environment;
+pub mod last_output;
+pub(crate) mod runs;
+pub(crate) mod script;
+pub mod shim;

@@ -1,0 +1,275 @@
+//! How a run ended: exit code, time and last output, from the files that its shim left on disk.
+//!
+//! Any heart can read this, whatever the release of the shim. The same sentence goes into the report, where `pm
+//! deploy`, `pm why` and `pm status` show it, and into the log of the instance.
+
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use common::size::ByteSize;
+use common::time::{Span, Timestamp};
+
+use super::last_output;
+use super::runs::NOTED;
+use super::shim::{
+    Ending, ExitRecord, LogLimits, ProcessRecord, StoredSpecification, diagnosis, log,
+};
+use crate::machine::clock::wall_clock;
+use crate::machine::directories::WorkDirectory;
+use crate::sandbox::LimitEvents;
+
+/// The exit codes of a shell whose command cannot be executed or does not exist; `env` has the same.
+const NOT_EXECUTED: [i32; 2] = [126, 127];
+
+/// A shell whose command was ended by a signal exits with this plus the signal's number.
+const SHELL_SIGNALS: i32 = 128;
+
+/// How a run ended.
+#[derive(Debug)]
+pub(crate) struct End {
+    /// Completes "the process …": "exited with code 1 after 0.2 s, and printed nothing".
+    pub(crate) words: String,
+    /// The end of its output.
+    pub(crate) output_tail: String,
+    /// When it ended; if its shim recorded nothing, the time of reading.
+    at: Timestamp,
+    /// True if it was asked to end.
+    pub(crate) was_asked: bool,
+    /// True if its shim ended it because no pacemaker had responded for too long.
+    pub(crate) was_cut_off: bool,
+    /// True if its shim was killed too, as in a power cut: the process did not crash.
+    pub(crate) was_lost: bool,
+    /// True if the end is already in the instance's log.
+    pub(crate) is_noted: bool,
+    run_directory: PathBuf,
+}
+
+impl End {
+    /// Reads how the run in this directory ended. Its shim must have exited. Blocks.
+    pub(crate) fn read(run_directory: &Path) -> Self {
+        let record = ExitRecord::read(run_directory).unwrap_or_else(|error| {
+            let directory = run_directory.display();
+            tracing::warn!(%directory, %error, "could not read how a process ended");
+            None
+        });
+        let record = record.as_ref();
+        let stored = StoredSpecification::read(run_directory).ok();
+        let output_tail = stored
+            .as_ref()
+            .map_or_else(String::new, |stored| last_words_of(run_directory, stored));
+        let was_asked = record.is_some_and(|record| record.stop_requested);
+        let mut words = describe(record.map(|record| &record.ending));
+        if let Some(lived) = record.and_then(|record| lived(run_directory, record.at)) {
+            words.push_str(&format!(" after {}", lived.rounded()));
+        }
+        if was_asked {
+            words.push_str(", as requested");
+        } else {
+            if output_tail.is_empty() && stored.is_some() {
+                words.push_str(", and printed nothing");
+            }
+            let cause = record.and_then(|record| cause(record, stored.as_ref()?));
+            words.extend(cause.map(|cause| format!(": {cause}")));
+        }
+        Self {
+            words,
+            output_tail,
+            at: record.map_or_else(wall_clock, |record| record.at),
+            was_asked,
+            was_cut_off: record.is_some_and(|record| record.cut_off),
+            was_lost: record.is_none(),
+            is_noted: run_directory.join(NOTED).exists(),
+            run_directory: run_directory.to_owned(),
+        }
+    }
+
+    /// Adds a sentence about the end to the instance's log, unless a heart has already done so. Blocks.
+    ///
+    /// If the disk refuses it, only a warning is logged, because the report contains the same sentence.
+    pub(crate) fn note(&self, sentence: &str) {
+        if self.run_directory.join(NOTED).exists() {
+            return;
+        }
+        let stored = StoredSpecification::read(&self.run_directory);
+        let noted = stored.and_then(|stored| {
+            let specification = &stored.specification;
+            let line = line(self.at, sentence);
+            log::append_line(
+                &log_of(&self.run_directory),
+                specification.log_limits,
+                &line,
+            )?;
+            std::fs::write(self.run_directory.join(NOTED), "")
+        });
+        if let Err(error) = noted {
+            let directory = self.run_directory.display();
+            tracing::warn!(%directory, %error, "could not add the end of a process to the instance's log");
+        }
+    }
+}
+
+/// Adds to an instance's log why its process could not be started.
+pub(crate) fn note_failed_start(directory: &WorkDirectory, sentence: &str) {
+    let line = line(wall_clock(), sentence);
+    let noted = log::append_line(&directory.log(), LogLimits::default(), &line).and_then(|()| {
+        std::fs::create_dir_all(directory.run())?;
+        std::fs::write(directory.run().join(NOTED), "")
+    });
+    if let Err(error) = noted {
+        let directory = directory.root().display();
+        tracing::warn!(%directory, %error, "could not add to an instance's log why it did not start");
+    }
+}
+
+/// A line of the platform in the log of an application, recognizable by its prefix.
+fn line(at: Timestamp, sentence: &str) -> String {
+    format!("paasmaker: {at}: {}", sentence.replace('\n', " "))
+}
+
+/// The end of what the run in this directory has printed so far. Blocks.
+pub(crate) fn last_words(run_directory: &Path) -> String {
+    let stored = StoredSpecification::read(run_directory);
+    stored.map_or_else(
+        |_| String::new(),
+        |stored| last_words_of(run_directory, &stored),
+    )
+}
+
+fn last_words_of(run_directory: &Path, stored: &StoredSpecification) -> String {
+    last_output::since(&log_of(run_directory), stored.log_start)
+}
+
+/// The log of a run. The path in its specification is wrong once the data directory has been moved.
+fn log_of(run_directory: &Path) -> PathBuf {
+    WorkDirectory::of_run(run_directory).log()
+}
+
+/// How long a run lasted, from the time of the shim's first record to the end.
+fn lived(run_directory: &Path, ended: Timestamp) -> Option<Span> {
+    let began = ProcessRecord::written(run_directory).ok()?;
+    let began = began.duration_since(SystemTime::UNIX_EPOCH).ok()?;
+    Some(ended.since(Timestamp(u64::try_from(began.as_millis()).ok()?)))
+}
+
+/// How a run ended, in words: "exited with code 1".
+pub(crate) fn describe(ending: Option<&Ending>) -> String {
+    match ending {
+        Some(Ending::Exited { code }) => format!("exited with code {code}"),
+        Some(Ending::Signalled { signal }) => match signal_name(*signal) {
+            Some(name) => format!("was killed by {name} (signal {signal})"),
+            None => format!("was killed by signal {signal}"),
+        },
+        Some(Ending::LaunchFailed { message }) => format!("could not be started: {message}"),
+        None => "was lost: its shim was killed".to_owned(),
+    }
+}
+
+fn signal_name(signal: i32) -> Option<&'static str> {
+    nix::sys::signal::Signal::try_from(signal)
+        .ok()
+        .map(nix::sys::signal::Signal::as_str)
+}
+
+/// The likely cause of such an end.
+fn cause(record: &ExitRecord, stored: &StoredSpecification) -> Option<String> {
+    if let Some(limit) = limit(record, stored) {
+        return Some(limit);
+    }
+    match &record.ending {
+        Ending::Exited { code: 0 } => Some("the command must stay in the foreground".to_owned()),
+        Ending::Exited { code } if NOT_EXECUTED.contains(code) => {
+            diagnosis::explain(&stored.specification)
+        }
+        Ending::Exited { code } => {
+            let signal = signal_name(code.checked_sub(SHELL_SIGNALS)?)?;
+            Some(format!(
+                "a shell exits like this when {signal} ended its command"
+            ))
+        }
+        Ending::Signalled { signal } if *signal == libc::SIGKILL => {
+            Some("another program sent the signal, or the machine ran out of memory".to_owned())
+        }
+        Ending::Signalled { .. } | Ending::LaunchFailed { .. } => None,
+    }
+}
+
+/// The limit that the application exceeded, or the machine's lack of memory.
+fn limit(record: &ExitRecord, stored: &StoredSpecification) -> Option<String> {
+    let limits = stored.specification.sandbox.as_ref()?.limits;
+    let LimitEvents {
+        memory,
+        machine_memory,
+        pids,
+    } = record.refused;
+    // The limit may have been reached long ago, so it explains only an end that fits.
+    let was_killed = match record.ending {
+        Ending::Signalled { signal } => signal == libc::SIGKILL,
+        Ending::Exited { code } => code == SHELL_SIGNALS + libc::SIGKILL,
+        Ending::LaunchFailed { .. } => false,
+    };
+    if let Some(allowed) = limits.memory.filter(|_| memory > 0 && was_killed) {
+        let allowed = ByteSize(allowed).to_string();
+        return Some(format!("it used more than its {allowed} of memory"));
+    }
+    if machine_memory > 0 && was_killed {
+        return Some("the machine ran out of memory".to_owned());
+    }
+    let has_failed = matches!(record.ending, Ending::Exited { code } if code != 0);
+    let allowed = limits.pids.filter(|_| pids > 0 && has_failed)?;
+    Some(format!(
+        "it needed more than its {allowed} processes and threads"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    use std::fs;
+
+    /// The records that a shim of the first release leaves.
+    const SPECIFICATION: &str = r#"{"marker": "00", "specification": {"instance": 1, "arguments": ["sh"],
+        "environment": {}, "directory": "/", "stop_signal": "TERM", "grace": 5000, "log_directory": "LOG",
+        "log_limits": {"segment_bytes": 100, "segments": 4}}}"#;
+    const EXIT: &str = r#"{"kind": "exited", "code": 1, "at": 1766252453000, "output_lost": 0}"#;
+
+    #[test]
+    fn run_of_a_shim_of_the_first_release_is_read() {
+        let place = tempfile::tempdir().unwrap();
+        let (log, run) = (place.path().join("log"), place.path().join("run"));
+        fs::create_dir(&log).unwrap();
+        fs::create_dir(&run).unwrap();
+        fs::write(log::segment_path(&log, 0), "no database").unwrap();
+        let specification = SPECIFICATION.replace("LOG", log.to_str().unwrap());
+        fs::write(run.join("specification.json"), specification).unwrap();
+        fs::write(run.join("exit.json"), EXIT).unwrap();
+
+        let end = End::read(&run);
+        end.note("the process ended");
+        end.note("twice is once, for the heart that comes after");
+        End::read(&run).note("twice is once");
+
+        assert_eq!(end.words, "exited with code 1");
+        assert_eq!(end.output_tail, "no database\n");
+        let text = log::read(&log, 0, 1000).unwrap().bytes;
+        assert_eq!(
+            String::from_utf8(text).unwrap(),
+            "no database\npaasmaker: 2025-12-20T17:40:53Z: the process ended\n"
+        );
+    }
+
+    #[test]
+    fn lengths_of_time_have_one_unit() {
+        for (milliseconds, words) in [
+            (0, "0 ms"),
+            (234, "0.2 s"),
+            (9_999, "9.9 s"),
+            (10_000, "10 s"),
+            (200_000, "3 min"),
+            (7_200_000, "2 h"),
+            (864_000_000, "10 days"),
+        ] {
+            assert_eq!(Span(milliseconds).rounded(), words);
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! The end of a program's output, as a terminal would show it on one screen.
+//!
+//! Programs may end in the middle of a line, with a line of megabytes (a JSON logger with a stack trace), a progress
+//! bar, colors, or bytes that are not text. The screen is for a user who wants to know the reason; the log keeps every
+//! byte.
+
+use std::io;
+use std::path::Path;
+
+use anstream::adapter::strip_str;
+use common::instance::OUTPUT_TAIL_MAX_BYTES;
+
+use super::shim::log;
+
+/// How much of the end of a log to read: many screens, because colors, blank lines and progress bars may take up most
+/// of it.
+const END_BYTES: u64 = 64 << 10;
+
+/// A longer line is reduced to its beginning, which usually has the message, and its end. This leaves as much room for
+/// other lines.
+const LINE_MAX_BYTES: usize = OUTPUT_TAIL_MAX_BYTES / 2;
+
+/// Replaces the middle of a long line.
+const LEFT_OUT: &str = " […] ";
+
+/// Replaces lines that are not text.
+const BINARY: &str = "(output that is not text)";
+
+/// A line is not text if it has at least this many invalid characters, and they are more than a quarter of the line.
+/// With fewer, it is probably a name in another encoding.
+const UNREADABLE_MIN: usize = 8;
+
+/// Between two lines that are not text, a fragment up to this length is not text either: its bytes look like letters
+/// by chance.
+const FRAGMENT_MAX_CHARACTERS: usize = 40;
+
+/// The end of the output in a log since the offset `start`; empty if there is none.
+pub(crate) fn since(log_directory: &Path, start: u64) -> String {
+    read(log_directory, start)
+        .unwrap_or_else(|error| format!("(could not read the output: {error})"))
+}
+
+fn read(log_directory: &Path, start: u64) -> io::Result<String> {
+    let end = log::length(log_directory)?;
+    let from = end.saturating_sub(END_BYTES).max(start);
+    let piece = |offset, limit: u64| {
+        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+        log::read(log_directory, offset, limit).map(|chunk| chunk.bytes)
+    };
+    let rest = piece(from, END_BYTES)?;
+    if from == start {
+        return Ok(shown(&rest));
+    }
+    // The first line is cut off, and its beginning may say more than everything after it.
+    let begin = log::line_start(log_directory, from)?.max(start);
+    let head = (from - begin).min(LINE_MAX_BYTES as u64);
+    let mut output = piece(begin, head)?;
+    if begin + head == from {
+        output.extend_from_slice(&rest);
+    } else {
+        output.truncate(whole_characters(&output));
+        output.extend_from_slice(LEFT_OUT.as_bytes());
+        output.extend(rest.into_iter().skip_while(|byte| is_continuation(*byte)));
+    }
+    Ok(shown(&output))
+}
+
+/// The length of a text without an incomplete character at its end.
+fn whole_characters(text: &[u8]) -> usize {
+    match std::str::from_utf8(text) {
+        Err(error) if error.error_len().is_none() => error.valid_up_to(),
+        Ok(_) | Err(_) => text.len(),
+    }
+}
+
+/// True for all bytes of a character except the first.
+const fn is_continuation(byte: u8) -> bool {
+    byte & 0xc0 == 0x80
+}
+
+/// The last lines of `output` that fit on the screen.
+fn shown(output: &[u8]) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    let mut room = OUTPUT_TAIL_MAX_BYTES;
+    for line in output.rsplit(|byte| *byte == b'\n') {
+        let line = shorten(on_terminal(line));
+        let before = lines.last().map_or("", String::as_str);
+        if line == before && (line.is_empty() || line == BINARY) {
+            continue;
+        }
+        if line == BINARY
+            && let [.., after, fragment] = lines.as_slice()
+            && after == BINARY
+            && fragment.chars().count() <= FRAGMENT_MAX_CHARACTERS
+        {
+            room += fragment.len() + 1;
+            lines.pop();
+            continue;
+        }
+        let Some(left) = room.checked_sub(line.len() + 1) else {
+            break;
+        };
+        room = left;
+        lines.push(line);
+    }
+    let mut text = String::with_capacity(OUTPUT_TAIL_MAX_BYTES);
+    for line in lines.iter().rev().skip_while(|line| line.is_empty()) {
+        text.push_str(line);
+        text.push('\n');
+    }
+    text
+}
+
+/// The final state of a line on a terminal, without colors: a carriage return starts the line again.
+#[must_use]
+pub fn on_terminal(line: &[u8]) -> String {
+    let text = String::from_utf8_lossy(line);
+    let is_unreadable = |part: &str| {
+        let unreadable = part.matches(char::REPLACEMENT_CHARACTER).count();
+        unreadable >= UNREADABLE_MIN && unreadable * 4 > part.chars().count()
+    };
+    text.rsplit('\r')
+        .map(|part| {
+            if is_unreadable(part) {
+                BINARY.to_owned()
+            } else {
+                strip_str(part).to_string().trim_end().to_owned()
+            }
+        })
+        .find(|part| !part.is_empty())
+        .unwrap_or_default()
+}
+
+fn shorten(mut line: String) -> String {
+    if line.len() > LINE_MAX_BYTES {
+        let head = line.floor_char_boundary(LINE_MAX_BYTES * 2 / 3);
+        let tail = line.ceil_char_boundary(line.len() - LINE_MAX_BYTES / 3 + LEFT_OUT.len());
+        line.replace_range(head..tail, LEFT_OUT);
+    }
+    line
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    use std::fs;
+
+    /// The end of the output of a program that printed this after an earlier program had printed `before`.
+    fn after(output: &[u8]) -> String {
+        let place = tempfile::tempdir().unwrap();
+        let before = b"before\n";
+        let all = [before, output].concat();
+        // Rotation may cut the log anywhere.
+        let (first, second) = all.split_at(all.len() / 2);
+        fs::write(log::segment_path(place.path(), 0), first).unwrap();
+        let start = first.len() as u64;
+        fs::write(log::segment_path(place.path(), start), second).unwrap();
+
+        let words = since(place.path(), before.len() as u64);
+
+        assert!(words.len() <= OUTPUT_TAIL_MAX_BYTES);
+        assert!(!words.contains("before"), "{words}");
+        words
+    }
+
+    #[test]
+    fn short_output_is_shown_as_it_is() {
+        assert_eq!(after(b""), "");
+        assert_eq!(after(b"\n\n"), "");
+        assert_eq!(after(b"one\n  two\n\nthree"), "one\n  two\n\nthree\n");
+        assert_eq!(after("añb\n".as_bytes()), "añb\n");
+    }
+
+    #[test]
+    fn many_lines_are_shown_by_whole_ones_from_the_end() {
+        let many: String = (0..100_000).map(|number| format!("{number}\n")).collect();
+
+        let words = after(many.as_bytes());
+
+        let first: usize = words.lines().next().unwrap().parse().unwrap();
+        let expected: Vec<String> = (first..100_000).map(|number| number.to_string()).collect();
+        assert_eq!(words.lines().collect::<Vec<_>>(), expected);
+        assert!(expected.len() > 600, "{first}");
+    }
+
+    #[test]
+    fn long_lines_are_shown_by_their_beginning_and_end() {
+        // Slightly more than a screen; more than is read; megabytes.
+        for repeats in [1_000, 50_000, 1_000_000] {
+            let stack = "at f ".repeat(repeats);
+            let line =
+                format!("connecting\n{{\"fatal\": \"no database\", \"stack\": \"{stack}\"}}");
+            for end in ["", "\n", "\nbye\n"] {
+                let words = after(format!("{line}{end}").as_bytes());
+
+                assert!(words.contains("{\"fatal\": \"no database\""), "{words}");
+                assert!(words.contains("at f \"}\n"), "{words}");
+                assert!(words.contains(LEFT_OUT), "{words}");
+                assert_eq!(words.ends_with("\nbye\n"), end.ends_with("bye\n"));
+            }
+        }
+    }
+
+    #[test]
+    fn characters_are_never_cut() {
+        let long = "ñ€𝄞".repeat(30_000);
+        for skipped in ["", "a", "ab", "abc"] {
+            let words = after(format!("{skipped}{long}").as_bytes());
+
+            assert!(words.starts_with(skipped));
+            // One may be at the point where the middle of the line was removed.
+            let cut = words.matches(char::REPLACEMENT_CHARACTER).count();
+            assert_eq!(cut, 0, "{words}");
+        }
+    }
+
+    #[test]
+    fn a_progress_bar_is_what_it_was_in_the_end() {
+        let bar: String = (0..=100).map(|done| format!("\r{done} %")).collect();
+
+        assert_eq!(
+            after(format!("{bar}\ndone\r\n").as_bytes()),
+            "100 %\ndone\n"
+        );
+        assert_eq!(after(bar.repeat(1_000).as_bytes()), "100 %\n");
+        assert_eq!(after(b"1 %\r2 %\r\x1b[K"), "2 %\n");
+    }
+
+    #[test]
+    fn colours_and_other_control_characters_are_left_out() {
+        assert_eq!(
+            after(b"\x1b[1;31mERROR\x1b[0m no \x07database\x1b]0;title\x07\n"),
+            "ERROR no database\n"
+        );
+        assert_eq!(after(b"w\0i\0d\0e\0\n\0"), "wide\n");
+    }
+
+    #[test]
+    fn what_is_not_text_is_said_to_be_none() {
+        let binary: Vec<u8> = (0..200_000_u32)
+            .map(|number| number.wrapping_mul(number).to_le_bytes()[1] | 0x80)
+            .collect();
+
+        assert_eq!(after(&binary), format!("{BINARY}\n"));
+        let mixed = [
+            b"ahead of it\n".as_slice(),
+            &[0xff; 5_000],
+            b"\n\xff\xff\xff\xff\xff\xff\xff\xff\nafter it",
+        ];
+        assert_eq!(
+            after(&mixed.concat()).lines().collect::<Vec<_>>(),
+            ["ahead of it", BINARY, "after it"]
+        );
+        assert_eq!(after(b"nicht verf\xfcgbar\n"), "nicht verf\u{fffd}gbar\n");
+        let pieces = [[0xff; 60].as_slice(), b"\nu16Q\n"].concat().repeat(500);
+        let pieces = after(&[&pieces, b"fatal: bad key".as_slice()].concat());
+        assert_eq!(pieces, format!("{BINARY}\nu16Q\nfatal: bad key\n"));
+    }
+}

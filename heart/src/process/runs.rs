@@ -1,0 +1,250 @@
+//! The heart's side of runs: starts processes under shims, waits for them, and stops them.
+//!
+//! This needs one pidfd per process, but no thread: the pidfd of the shim becomes readable when everything in the run
+//! has ended. How it ended is on disk, so any heart can read it.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::io::Write as _;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use common::id::InstanceId;
+use common::instance::{Failure, FailureCode};
+use host::remove_if_present;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::sync::RwLock;
+
+use super::shim::{self, ProcessRecord, SpawnError, Spawner, Specification, Started, diagnosis};
+use crate::crash_point::{Crash, CrashPoint};
+use crate::failure::{failure, failure_of};
+use crate::machine::processes::ProcessIdentity;
+
+/// The interval for checking a process without a pidfd.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// The pause between two attempts to kill what is left of a run.
+const KILL_AGAIN_AFTER: Duration = Duration::from_secs(1);
+
+/// How often to try to cancel a start without a response; each failed attempt takes some seconds.
+const CALL_OFF_TRIES: usize = 3;
+
+/// Starts shims; cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct Runs {
+    spawner: Arc<Spawner>,
+    /// Delays starts during a freeze.
+    pub(crate) starts: StartLocks,
+    crash: Crash,
+}
+
+impl Runs {
+    /// Starts shims with `<shim_program> shim …`.
+    pub(crate) fn new(shim_program: PathBuf, crash: Crash) -> Self {
+        Self {
+            spawner: Arc::new(Spawner::new(shim_program, vec!["shim".into()])),
+            starts: StartLocks::default(),
+            crash,
+        }
+    }
+
+    /// The spawner of the shims.
+    pub(crate) fn spawner(&self) -> &Spawner {
+        &self.spawner
+    }
+
+    /// Starts a process under a new shim. Returns when it has been executed.
+    ///
+    /// This cannot be interrupted, so a started process is always returned.
+    pub(crate) async fn launch(
+        &self,
+        specification: Specification,
+        run_directory: PathBuf,
+    ) -> Result<ProcessRecord, Failure> {
+        let _unfrozen = match specification.data_directory() {
+            Some(data) => Some(self.starts.of(data).read_owned().await),
+            None => None,
+        };
+        let spawner = Arc::clone(&self.spawner);
+        let crash = self.crash;
+        let launched = tokio::task::spawn_blocking(move || {
+            crash.at(CrashPoint::BeforeSpawn);
+            let launched = launch(&spawner, &specification, &run_directory);
+            crash.at(CrashPoint::AfterSpawn);
+            launched
+        });
+        launched
+            .await
+            .map_err(|error| failure_of(FailureCode::LaunchFailed, &error))?
+    }
+}
+
+fn launch(
+    spawner: &Spawner,
+    specification: &Specification,
+    run_directory: &Path,
+) -> Result<ProcessRecord, Failure> {
+    let disk = |error: io::Error| {
+        let text = format!("could not write the specification of the process: {error}");
+        failure(FailureCode::Disk, text)
+    };
+    for note in [PASSED, NOTED] {
+        remove_if_present(&run_directory.join(note)).map_err(disk)?;
+    }
+    let order = specification.write(run_directory).map_err(disk)?;
+    match spawner.spawn(&order) {
+        Ok(Started::Running(record)) => Ok(record),
+        Ok(Started::Failed { message }) => {
+            let program = specification.arguments.first();
+            // The explanations are about the node's system.
+            let has_image = specification
+                .sandbox
+                .as_ref()
+                .is_some_and(|sandbox| sandbox.image.is_some());
+            let reason = if has_image {
+                None
+            } else {
+                diagnosis::explain(specification)
+            };
+            let text = reason.map_or(message, |reason| {
+                let program = program.map_or("", String::as_str);
+                format!("could not start `{program}`: {reason}")
+            });
+            Err(failure(FailureCode::LaunchFailed, text))
+        }
+        Err(error) => {
+            match error {
+                SpawnError::NoAnswer | SpawnError::Ask(_) => {
+                    call_off(run_directory, specification.instance);
+                }
+                SpawnError::Execute { .. } | SpawnError::ShimDied => {}
+            }
+            Err(failure_of(FailureCode::LaunchFailed, &error))
+        }
+    }
+}
+
+/// Cancels a start that may still happen, because the next attempt would start a second process.
+fn call_off(run_directory: &Path, instance: InstanceId) {
+    for _ in 0..CALL_OFF_TRIES {
+        match shim::call_off(run_directory, instance) {
+            Ok(()) => return,
+            Err(error) => {
+                tracing::error!(%instance, %error, "could not cancel the start of a process");
+            }
+        }
+    }
+}
+
+/// Waits until everything in the run has ended.
+///
+/// Uses the shim's pidfd, or polling if there is none (too many open files).
+pub(crate) async fn wait(shim: &ProcessIdentity) {
+    match wait_by_pidfd(shim).await {
+        Ok(()) => {}
+        Err(error) => {
+            tracing::warn!(shim = shim.pid, %error, "could not wait for a process by its pidfd: polling instead");
+            let mut looks = tokio::time::interval(LOOK_EVERY);
+            while shim.is_alive() {
+                looks.tick().await;
+            }
+        }
+    }
+}
+
+async fn wait_by_pidfd(shim: &ProcessIdentity) -> io::Result<()> {
+    let Some(pidfd) = shim.open_pidfd()? else {
+        return Ok(());
+    };
+    let pidfd = watched(pidfd)?;
+    drop(pidfd.readable().await?);
+    Ok(())
+}
+
+#[expect(
+    unsafe_code,
+    reason = "only the caller of register_with_interest can guarantee that the descriptor stays the same"
+)]
+fn watched(pidfd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
+    // SAFETY: an OwnedFd always returns the one descriptor that it owns, which stays open as long as it lives.
+    Ok(unsafe { AsyncFd::register_with_interest(pidfd, Interest::READABLE) }?)
+}
+
+/// Records on disk that a run has passed its start check, before this is reported.
+///
+/// A heart that adopts the process must not report it as starting again, or routers would stop sending requests to it.
+/// Not flushed, because after a power cut there is no process to adopt.
+pub(crate) fn note_passed(run_directory: &Path) -> io::Result<()> {
+    std::fs::write(run_directory.join(PASSED), "")
+}
+
+/// True if the run in this directory has passed its start check.
+pub(crate) fn has_passed(run_directory: &Path) -> bool {
+    run_directory.join(PASSED).exists()
+}
+
+/// This file exists if the run has passed its start check. The next run removes it.
+const PASSED: &str = "passed";
+
+/// Asks a process to end. Failures are only logged, because the heart later kills processes that do not end.
+pub(crate) fn request_stop(process: &ProcessRecord) {
+    if let Err(error) = shim::request_stop(&process.shim) {
+        tracing::warn!(shim = process.shim.pid, %error, "could not ask a process to end");
+    }
+}
+
+/// Kills what is left of a run, including the shim, and waits until it has ended.
+pub(crate) async fn kill(run_directory: PathBuf, instance: InstanceId) -> io::Result<()> {
+    tokio::task::spawn_blocking(move || shim::kill_tree(&run_directory, instance))
+        .await
+        .map_err(io::Error::other)?
+}
+
+/// Kills what is left of a run, with several attempts, because the next run starts once this one is reported as ended.
+/// Returns false if all attempts fail.
+pub(crate) async fn kill_for_certain(
+    run_directory: &Path,
+    instance: InstanceId,
+    tries: usize,
+) -> bool {
+    let mut pauses = tokio::time::interval(KILL_AGAIN_AFTER);
+    for _ in 0..tries {
+        pauses.tick().await;
+        match kill(run_directory.to_owned(), instance).await {
+            Ok(()) => return true,
+            Err(error) => {
+                tracing::error!(%instance, %error, "could not kill what a run left behind");
+            }
+        }
+    }
+    false
+}
+
+/// Kills what is left of the run of `process`, but not a later run in the same directory.
+pub(crate) async fn kill_run(
+    run_directory: PathBuf,
+    instance: InstanceId,
+    process: ProcessRecord,
+) -> io::Result<()> {
+    tokio::task::spawn_blocking(move || shim::kill_tree_of(&run_directory, instance, &process))
+        .await
+        .map_err(io::Error::other)?
+}
+
+/// This file exists if the end of the run is in the instance's log. The next run removes it.
+pub(crate) const NOTED: &str = "noted";
+
+/// A lock for the data of each application, which starts of processes share, and a freeze holds alone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct StartLocks(Arc<Mutex<BTreeMap<PathBuf, Arc<RwLock<()>>>>>);
+
+impl StartLocks {
+    pub(crate) fn of(&self, data: &Path) -> Arc<RwLock<()>> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|_, lock| Arc::strong_count(lock) > 1);
+        Arc::clone(all.entry(data.to_owned()).or_default())
+    }
+}

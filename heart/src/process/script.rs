@@ -1,0 +1,317 @@
+//! Runs startup and prepare commands: each list in a manifest becomes one bash script.
+//!
+//! A script stops at its first failing command, and names it. It runs under its own shim, so its output goes to the
+//! log that the user reads. Everything that it started is killed when it ends, takes too long or is canceled, even if
+//! the heart has died meanwhile.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+use common::application::{ShellScript, StopSignal};
+use common::id::InstanceId;
+use common::instance::{Failure, FailureCode};
+use common::time::Span;
+use host::own;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::ending::describe;
+use super::last_output;
+use super::runs::{self, Runs};
+use super::shim::{
+    self, Ending, ExitRecord, Lease, LogLimits, ProcessRecord, Secrets, Specification,
+};
+use crate::failure::{failure, failure_of};
+use crate::sandbox::{Mount, SCRIPT, Sandbox};
+
+/// How long all startup commands of one start may take together.
+pub(crate) const STARTUP_LIMIT: Span = Span::seconds(600);
+
+/// How long a canceled script may take to end.
+const GRACE: Span = Span::seconds(2);
+
+/// How often to try to kill what commands left behind, up to ten seconds each time. A heart that shuts down waits for
+/// this.
+const KILL_TRIES: usize = 3;
+
+/// Comes before the commands: stops at the first failure, even in a pipe, and names the command.
+///
+/// This does not use xtrace, because commands may contain secrets.
+const PRELUDE: &str = "set -eE -o pipefail
+trap 'printf \"paasmaker: this command ended with status %s: %s\\n\" \"$?\" \"$BASH_COMMAND\" >&2' ERR
+";
+
+/// The same for images, of which many have no bash.
+const IMAGE_PRELUDE: &str = "set -e\n";
+
+/// `environment_file FILE…`, for all scripts: writes the variables to files for programs that read them there, as JSON
+/// (which is also YAML) or as lines for a shell.
+const ENVIRONMENT_FILE: &str = include_str!("script/environment_file.sh");
+
+/// The command of a script that only executes its arguments. Images run them directly, because some have no shell.
+pub(crate) const EXECUTE: &str = "exec \"$@\"";
+
+/// Scripts to run, and their environment.
+#[derive(Debug)]
+pub(crate) struct Scripts<'a> {
+    /// The scripts, in order.
+    pub(crate) scripts: &'a [ShellScript],
+    /// The arguments `$1` and so on.
+    pub(crate) arguments: Vec<String>,
+    /// The instance; 0 for a build.
+    pub(crate) instance: InstanceId,
+    /// The run directory of the shim.
+    pub(crate) run_directory: PathBuf,
+    /// The working directory.
+    pub(crate) directory: PathBuf,
+    /// All their variables, except secrets.
+    pub(crate) environment: BTreeMap<String, String>,
+    /// The secret variables, which are never written to disk.
+    pub(crate) secrets: Secrets,
+    /// The directory for their output.
+    pub(crate) log_directory: PathBuf,
+    /// How much output to keep.
+    pub(crate) log_limits: LogLimits,
+    /// How long they may take together.
+    pub(crate) limit: Span,
+    /// The code of the failure if a command fails.
+    pub(crate) code: FailureCode,
+    /// The lease of an exclusive instance; none for other instances and builds.
+    pub(crate) lease: Option<Lease>,
+    /// The sandbox of the commands; none on a node without sandboxes.
+    pub(crate) sandbox: Option<Sandbox>,
+}
+
+impl Scripts<'_> {
+    /// Runs all scripts. Everything that they started has ended when this returns.
+    pub(crate) async fn run(
+        &self,
+        runs: &Runs,
+        cancelled: &CancellationToken,
+    ) -> Result<(), Failure> {
+        let deadline = Instant::now() + self.limit.duration();
+        let start = shim::log::length(&self.log_directory).unwrap_or(0);
+        for script in self.scripts {
+            if let Err(mut failure) = self.run_one(script, runs, deadline, cancelled).await {
+                failure.output_tail = last_output::since(&self.log_directory, start);
+                return Err(failure);
+            }
+        }
+        Ok(())
+    }
+
+    async fn run_one(
+        &self,
+        script: &ShellScript,
+        runs: &Runs,
+        deadline: Instant,
+        cancelled: &CancellationToken,
+    ) -> Result<(), Failure> {
+        let specification = self.specification(script)?;
+        let process = runs
+            .launch(specification, self.run_directory.clone())
+            .await?;
+        let outcome = tokio::select! {
+            () = self.ended(&process) => None,
+            () = cancelled.cancelled() => {
+                Some(failure(FailureCode::Aborted, "the commands were canceled"))
+            }
+            () = tokio::time::sleep_until(deadline) => {
+                let text = format!("the commands took longer than {}", self.limit);
+                Some(failure(self.code, text))
+            }
+        };
+        match outcome {
+            None => self.judge(),
+            Some(failure) => {
+                self.stop(&process).await;
+                Err(failure)
+            }
+        }
+    }
+
+    fn specification(&self, script: &ShellScript) -> Result<Specification, Failure> {
+        let path = self.run_directory.join("script.sh");
+        let user = self.sandbox.as_ref().and_then(Sandbox::process_user);
+        let has_image = self
+            .sandbox
+            .as_ref()
+            .is_some_and(|sandbox| sandbox.image.is_some());
+        let is_direct = has_image && script.commands == [EXECUTE];
+        let written = std::fs::create_dir_all(&self.run_directory)
+            .and_then(|()| {
+                write_script(
+                    &path,
+                    &text(if has_image { IMAGE_PRELUDE } else { PRELUDE }, script),
+                )
+            })
+            .and_then(|()| own(&path, user));
+        written.map_err(|error| {
+            let text = format!("could not write the script: {error}");
+            failure(FailureCode::Disk, text)
+        })?;
+        let mut sandbox = self.sandbox.clone();
+        let script = match &mut sandbox {
+            Some(sandbox) => {
+                sandbox.mounts.push(Mount::read(path, SCRIPT));
+                SCRIPT.to_owned()
+            }
+            None => path.to_string_lossy().into_owned(),
+        };
+        Ok(Specification {
+            instance: self.instance,
+            arguments: [
+                if has_image { "/bin/sh" } else { "bash" }.to_owned(),
+                script,
+            ]
+            .into_iter()
+            .filter(|_| !is_direct)
+            .chain(self.arguments.iter().cloned())
+            .collect(),
+            environment: self.environment.clone(),
+            secrets: self.secrets.clone(),
+            streams: None,
+            directory: self.directory.clone(),
+            stop_signal: StopSignal::Term,
+            grace: GRACE,
+            log_directory: self.log_directory.clone(),
+            log_limits: self.log_limits,
+            lease: self.lease.clone(),
+            sandbox,
+        })
+    }
+
+    /// Waits until a script has ended. If its shim left no record, kills what is left.
+    async fn ended(&self, process: &ProcessRecord) {
+        runs::wait(&process.shim).await;
+        if !matches!(ExitRecord::read(&self.run_directory), Ok(Some(_))) {
+            self.kill().await;
+        }
+    }
+
+    async fn stop(&self, process: &ProcessRecord) {
+        runs::request_stop(process);
+        let patience = GRACE.duration() + crate::instances::local::KILL_MARGIN.duration();
+        if tokio::time::timeout(patience, self.ended(process))
+            .await
+            .is_err()
+        {
+            self.kill().await;
+        }
+    }
+
+    async fn kill(&self) {
+        runs::kill_for_certain(&self.run_directory, self.instance, KILL_TRIES).await;
+    }
+
+    fn judge(&self) -> Result<(), Failure> {
+        let record = ExitRecord::read(&self.run_directory)
+            .map_err(|error| failure_of(FailureCode::Disk, &error))?;
+        if record.as_ref().is_some_and(|record| record.cut_off) {
+            return Err(failure(
+                FailureCode::Aborted,
+                "the commands were stopped, because this node lost its connection to the pacemakers",
+            ));
+        }
+        let ending = record.map(|record| record.ending);
+        if ending == Some(Ending::Exited { code: 0 }) {
+            return Ok(());
+        }
+        let what = match self.code {
+            FailureCode::Exited => "it",
+            _ => "the script",
+        };
+        let text = format!("{what} {}", describe(ending.as_ref()));
+        Err(failure(self.code, text))
+    }
+}
+
+/// Writes a script that only its user may read: commands may contain secrets.
+fn write_script(path: &Path, text: &str) -> io::Result<()> {
+    host::create_private(path)?.write_all(text.as_bytes())
+}
+
+fn text(prelude: &str, script: &ShellScript) -> String {
+    let mut text = if prelude == PRELUDE {
+        format!("{ENVIRONMENT_FILE}{prelude}")
+    } else {
+        prelude.to_owned()
+    };
+    for command in &script.commands {
+        writeln!(text, "{command}").expect("writing to a String cannot fail");
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+    use std::process::Command;
+
+    use super::*;
+
+    fn run(commands: &[&str]) -> (bool, String) {
+        let script = ShellScript {
+            commands: commands.iter().map(|line| (*line).to_owned()).collect(),
+        };
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("script.sh");
+        write_script(&path, &text(PRELUDE, &script)).unwrap();
+        let mode = std::fs::metadata(&path).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o600);
+        let output = Command::new("bash").arg(&path).output().unwrap();
+        let mut seen = String::from_utf8(output.stdout).unwrap();
+        seen.push_str(&String::from_utf8(output.stderr).unwrap());
+        (output.status.success(), seen)
+    }
+
+    #[test]
+    fn commands_share_one_shell() {
+        let (is_success, output) = run(&["cd /usr", "name=value", "echo \"$PWD $name\""]);
+
+        assert!(is_success);
+        assert_eq!(output, "/usr value\n");
+    }
+
+    #[test]
+    fn variables_are_written_as_programs_read_them() {
+        let directory = tempfile::tempdir().unwrap();
+        let place = directory.path().display();
+        let value = "a \"b\" 'c' \\d\n$(e)\tf\u{1b} ä";
+        let quoted = value.replace('\'', r"'\''");
+
+        let (is_success, output) = run(&[
+            &format!("export VALUE='{quoted}' name=shop"),
+            &format!("environment_file {place}/conf/a.json {place}/a.conf"),
+            &format!("stat -c %a {place}/conf/a.json"),
+            &format!("env -i bash -c '. {place}/a.conf; printf \"<%s>\" \"$VALUE\"'"),
+        ]);
+
+        assert!(is_success, "{output}");
+        assert_eq!(output, format!("600\n<{value}>"));
+        let written = std::fs::read_to_string(directory.path().join("conf/a.json")).unwrap();
+        let written: serde_json::Value = serde_json::from_str(&written).unwrap();
+        assert_eq!(written["VALUE"], value);
+        assert_eq!(written["name"], "shop");
+    }
+
+    #[test]
+    fn a_failure_inside_a_pipe_counts() {
+        assert!(!run(&["false | true"]).0);
+    }
+
+    #[test]
+    fn the_first_failing_command_is_the_last_and_is_named() {
+        let (is_success, output) = run(&["echo one", "false || true", "ls /absent/x", "echo two"]);
+
+        assert!(!is_success);
+        assert!(output.starts_with("one\n"));
+        assert!(
+            output.contains("ended with status 2: ls /absent/x"),
+            "{output}"
+        );
+        assert!(!output.contains("two"));
+    }
+}

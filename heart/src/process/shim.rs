@@ -1,0 +1,110 @@
+//! The shim: a small process beside each instance that outlives the heart.
+//!
+//! ```text
+//! heart ──Spawner──► shim ─────► application (own session) ──► descendants
+//!   ▲                 │  ▲ output pipe ◄──────┘
+//!   │                 │  └ sub-reaper of everything below
+//!   └─ pidfd, files ──┘ process.json, exit.json, rotated log
+//! ```
+//! The shim starts the application's process, writes its output to a rotated log, and writes `exit.json` when the main
+//! process has ended and everything that it left behind has been killed. The heart may be killed or upgraded
+//! meanwhile: it finds the run again by the files in the run directory, and adopts the shim by its
+//! [`ProcessIdentity`].
+//!
+//! To read how an application starts, read `spawner`, `server`, `supervise::run`, `launch` and
+//! [`sandbox`](crate::sandbox), in this order.
+//!
+//! SIGTERM to the shim ([`request_stop`]) starts the stop: the application's process group gets the stop signal, and
+//! after the grace period, the whole tree gets SIGKILL, including processes that left the session. If a shim is
+//! killed, the kernel also kills the main process: without its shim, an application would run unsupervised, and fail
+//! at its next output anyway. [`kill_tree`] then removes what the main process left behind.
+//!
+//! The shim of an exclusive instance also stops it when the instance's [`Lease`] expires.
+//!
+//! Plain synchronous code with one thread and `poll`, because a node runs a thousand of these. The shim never restarts
+//! anything: that is the heart's task. If the sandbox has its own network, a child of the shim forwards its
+//! connections (`network`).
+
+pub(crate) mod diagnosis;
+pub mod log;
+
+mod binary;
+mod fork;
+mod forwarder;
+mod frozen;
+mod init;
+mod interfaces;
+mod launch;
+mod lease;
+mod network;
+mod orphans;
+mod prepare;
+mod record;
+mod secrets;
+mod server;
+mod spawner;
+mod specification;
+mod start_request;
+mod streams;
+mod supervise;
+mod tree;
+mod users;
+
+use std::io;
+use std::process::ExitCode;
+
+use rustix::process::{Signal, pidfd_send_signal};
+
+use crate::machine::processes::ProcessIdentity;
+
+pub use crate::machine::clock::BootTime;
+pub(crate) use frozen::FrozenProcesses;
+pub(crate) use interfaces::{INTERFACE_PREFIX, SUBNET, find_tool, run_tool};
+pub use lease::{Lease, LeaseFile};
+pub use log::LogLimits;
+pub use orphans::{call_off, kill_tree, kill_tree_of};
+pub use record::{Ending, ExitRecord, ProcessRecord, Started};
+pub use secrets::Secrets;
+pub use spawner::{SpawnError, Spawner};
+pub use specification::Specification;
+pub(crate) use specification::StoredSpecification;
+pub use start_request::LaunchRequest;
+pub use streams::Streams;
+pub(crate) use tree::VANISH_LIMIT;
+
+/// The body of `pm shim`: the server that starts shims for a [`Spawner`], over standard input, and each shim that is
+/// forked from it.
+///
+/// Returns when the spawner has exited; in a shim, when everything in the application has ended. Fails if no record
+/// could be written, or if standard input is not a spawner's.
+#[must_use]
+pub fn main() -> ExitCode {
+    if std::env::args_os()
+        .nth(2)
+        .is_some_and(|word| word == frozen::GUARD)
+    {
+        frozen::guard();
+        return ExitCode::SUCCESS;
+    }
+    match server::serve(rustix::stdio::stdin()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(_) => ExitCode::FAILURE,
+    }
+}
+
+/// Asks a shim to stop its application. Returns immediately.
+///
+/// The shim sends the stop signal, waits for the grace period, kills the whole tree, writes `exit.json` and exits:
+/// wait for its pidfd. If the shim has already exited, this succeeds.
+///
+/// # Errors
+/// If the shim cannot be signalled.
+pub fn request_stop(shim: &ProcessIdentity) -> io::Result<()> {
+    let Some(descriptor) = shim.open_pidfd()? else {
+        return Ok(());
+    };
+    match pidfd_send_signal(descriptor, Signal::TERM) {
+        Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
+        Err(errno) => Err(errno.into()),
+    }
+}

@@ -1,0 +1,180 @@
+//! Tests with programs that cannot be executed, as users deploy them.
+
+use std::fs::Permissions;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+
+use super::*;
+use crate::process::shim::specification::StoredSpecification;
+
+/// An application's directory, and a directory of programs in the `PATH`.
+struct Fixture(tempfile::TempDir);
+
+impl Fixture {
+    fn new() -> Self {
+        let place = tempfile::tempdir().unwrap();
+        for directory in ["code", "bin"] {
+            fs::create_dir(place.path().join(directory)).unwrap();
+        }
+        Self(place)
+    }
+
+    fn path(&self) -> String {
+        self.0.path().join("bin").display().to_string()
+    }
+
+    /// An executable file.
+    fn file(&self, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
+        let path = self.0.path().join(name);
+        fs::write(&path, content).unwrap();
+        fs::set_permissions(&path, Permissions::from_mode(0o755)).unwrap();
+        path
+    }
+
+    fn explain(&self, program: &str) -> Option<String> {
+        let mut specification = StoredSpecification::sample().specification;
+        specification.arguments = vec![program.to_owned()];
+        specification.directory = self.0.path().join("code");
+        specification.environment = [("PATH".to_owned(), self.path())].into();
+        explain(&specification)
+    }
+}
+
+#[test]
+fn missing_program_is_named_with_the_path() {
+    let place = Fixture::new();
+    let path = place.path();
+
+    assert_eq!(
+        place.explain("python").unwrap(),
+        format!("there is no `python` in the PATH of this node, {path}")
+    );
+    place.file("bin/python3", "");
+    assert_eq!(
+        place.explain("python").unwrap(),
+        format!("there is no `python` in the PATH of this node, {path}; there is a `python3`")
+    );
+    place.file("code/run.sh", "");
+    assert!(place.explain("run.sh").unwrap().ends_with("`./run.sh`"));
+    assert_eq!(
+        place.explain("bin/serve").unwrap(),
+        "there is no file `bin/serve`"
+    );
+}
+
+#[test]
+fn missing_interpreter_is_named() {
+    let place = Fixture::new();
+    let path = place.path();
+    place.file("bin/python3", "");
+    for (first_line, reason) in [
+        (
+            "#!/usr/bin/python2 -u",
+            "`app.py` asks for `/usr/bin/python2` in its first line, which does not exist on this node".to_owned(),
+        ),
+        (
+            "#! /usr/bin/env python",
+            format!("`app.py` asks for `python` in its first line, but there is no `python` in the PATH of this node, {path}; there is a `python3`"),
+        ),
+        (
+            "#!/usr/bin/env -S python -u",
+            format!("`app.py` asks for `python` in its first line, but there is no `python` in the PATH of this node, {path}; there is a `python3`"),
+        ),
+        (
+            "#!/usr/bin/env python3 -u",
+            "`env` reads `python3 -u` in the first line of `app.py` as a single name: write `#!/usr/bin/env -S python3 -u`".to_owned(),
+        ),
+    ] {
+        place.file("code/app.py", format!("{first_line}\nprint()\n"));
+
+        assert_eq!(place.explain("./app.py"), Some(reason), "{first_line}");
+    }
+    place.file("code/app.py", "#!/usr/bin/env python3\n");
+    assert_eq!(place.explain("./app.py"), None);
+}
+
+#[test]
+fn script_that_windows_saved_is_told_from_a_missing_interpreter() {
+    let place = Fixture::new();
+    for first_line in ["#!/bin/sh\r\n", "#!/usr/bin/env sh\r\n"] {
+        place.file("code/start", first_line);
+
+        let reason = place.explain("./start").unwrap();
+
+        let expected = "the first line of `start` has a Windows line ending";
+        assert!(reason.starts_with(expected), "{reason}");
+    }
+    place.file("code/start", b"\xef\xbb\xbf#!/bin/sh\n");
+    assert!(
+        place
+            .explain("./start")
+            .unwrap()
+            .contains("byte order mark")
+    );
+}
+
+#[test]
+fn file_that_is_no_program_is_told_as_what_it_is() {
+    let place = Fixture::new();
+    fs::create_dir(place.0.path().join("code/bin")).unwrap();
+    fs::write(place.0.path().join("code/app.py"), "print()").unwrap();
+    symlink(
+        "/opt/python/bin/python3.9",
+        place.0.path().join("code/python"),
+    )
+    .unwrap();
+    place.file("code/empty", "");
+    place.file("code/text", "echo hello\n");
+
+    for (program, reason) in [
+        ("./bin", "`bin` is a directory"),
+        (
+            "./app.py",
+            "`app.py` is not executable: run `chmod +x app.py`, or start the command with its interpreter",
+        ),
+        (
+            "./python",
+            "`python` is a link to /opt/python/bin/python3.9, which does not exist on this node",
+        ),
+        ("./empty", "`empty` is empty"),
+        (
+            "./text",
+            "`text` does not name its interpreter: begin it with a line such as `#!/bin/sh`, or start the command with the interpreter",
+        ),
+    ] {
+        assert_eq!(place.explain(program).as_deref(), Some(reason));
+    }
+}
+
+#[test]
+fn binary_of_another_machine_or_system_is_told() {
+    let place = Fixture::new();
+    let own = fs::read("/bin/sh").unwrap();
+    place.file("code/own", &own);
+    assert_eq!(place.explain("./own"), None);
+
+    // The same program for a nonexistent processor, and with another loader.
+    let mut other = own.clone();
+    other[18..20].copy_from_slice(&[0xf3, 0x7f]);
+    place.file("code/other", other);
+    let reason = place.explain("./other").unwrap();
+    assert!(
+        reason.starts_with("`other` was built for another processor"),
+        "{reason}"
+    );
+
+    let loader = own.windows(4).position(|bytes| bytes == b"/lib").unwrap();
+    let mut strange = own;
+    strange[loader..loader + 4].copy_from_slice(b"/bil");
+    place.file("code/strange", strange);
+    let reason = place.explain("./strange").unwrap();
+    assert!(
+        reason.starts_with("`strange` needs the loader /bil"),
+        "{reason}"
+    );
+
+    place.file("code/server.exe", "MZ…");
+    assert_eq!(
+        place.explain("./server.exe").unwrap(),
+        "`server.exe` was built for Windows: build it for Linux"
+    );
+}

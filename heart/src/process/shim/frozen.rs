@@ -1,0 +1,155 @@
+//! Stops the processes of runs for a moment, and makes sure that they continue.
+//!
+//! This uses SIGSTOP instead of the freezer of control groups, which ordinary users and many containers lack. Parents
+//! stop first and continue last, so none sees a stopped child. A guard, `pm shim thaw`, learns of each process before
+//! it is stopped, and lets all continue if the agent dies or hangs.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{self, Write as _};
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc;
+use std::time::Instant;
+
+use common::freeze::FREEZE_LIMIT;
+use rustix::process::Signal;
+
+use super::record::ProcessRecord;
+use super::tree::signal;
+use crate::machine::processes::{ProcessStat, children, pause};
+
+/// The argument of `pm shim` that starts the guard.
+pub(super) const GUARD: &str = "thaw";
+/// The children of a shim that are not the application's.
+const OWN_PROCESSES: [&str; 2] = ["pm-keeper\n", "pm-forwarder\n"];
+
+/// A PID and its start time.
+type Process = (u32, u64);
+
+/// Stopped processes, which continue when this is dropped.
+pub(crate) struct FrozenProcesses {
+    stopped: Vec<Process>,
+    seen: BTreeSet<Process>,
+    guard: Child,
+}
+
+impl FrozenProcesses {
+    /// Blocks until all processes of these runs have stopped.
+    pub(crate) fn stop(runs: &[ProcessRecord], pm: &Path, deadline: Instant) -> io::Result<Self> {
+        let guard = Command::new(pm)
+            .args(["shim", GUARD])
+            .stdin(Stdio::piped())
+            .process_group(0)
+            .spawn()?;
+        let mut frozen = Self {
+            stopped: Vec::new(),
+            seen: BTreeSet::new(),
+            guard,
+        };
+        // Orphans move to a parent that the walk has passed, so it is repeated until it finds nothing new.
+        loop {
+            let before = frozen.seen.len();
+            let mut generation: Vec<u32> = runs.iter().flat_map(first_processes).collect();
+            while !generation.is_empty() {
+                generation
+                    .iter()
+                    .try_for_each(|pid| frozen.stop_one(*pid))?;
+                while Instant::now() < deadline && generation.iter().copied().any(is_running) {
+                    pause();
+                }
+                if Instant::now() >= deadline {
+                    return Err(io::ErrorKind::TimedOut.into());
+                }
+                generation = generation.into_iter().flat_map(children).collect();
+            }
+            if frozen.seen.len() == before {
+                return Ok(frozen);
+            }
+        }
+    }
+
+    fn stop_one(&mut self, pid: u32) -> io::Result<()> {
+        let process = (
+            pid,
+            ProcessStat::read(pid).map_or(0, |stat| stat.start_time_ticks),
+        );
+        // A process that a user has stopped stays so afterwards.
+        if self.seen.insert(process) && is_running(pid) {
+            let guard = self.guard.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
+            guard.write_all(format!("{pid} {}\n", process.1).as_bytes())?;
+            self.stopped.push(process);
+            signal(pid, process.1, Signal::STOP);
+        }
+        Ok(())
+    }
+}
+
+impl Drop for FrozenProcesses {
+    fn drop(&mut self) {
+        resume(&self.stopped);
+        if let Err(error) = self.guard.kill().and_then(|()| self.guard.wait()) {
+            tracing::warn!(%error, "could not end the guard of a freeze");
+        }
+    }
+}
+
+/// The body of the guard: lets the processes on standard input continue when that ends, or at the limit.
+pub(super) fn guard() {
+    let deadline = Instant::now() + FREEZE_LIMIT;
+    let (sender, lines) = mpsc::channel();
+    std::thread::spawn(move || {
+        io::stdin()
+            .lines()
+            .map_while(Result::ok)
+            .try_for_each(|line| sender.send(line))
+    });
+    let lines = std::iter::from_fn(|| {
+        lines
+            .recv_timeout(deadline.saturating_duration_since(Instant::now()))
+            .ok()
+    });
+    let processes = lines.filter_map(|line| {
+        let (pid, start) = line.split_once(' ')?;
+        pid.parse().ok().zip(start.parse().ok())
+    });
+    resume(&processes.collect::<Vec<_>>());
+}
+
+fn resume(processes: &[Process]) {
+    for (pid, start) in processes.iter().rev() {
+        signal(*pid, *start, Signal::CONT);
+    }
+}
+
+/// The processes of a run whose parents are ours.
+fn first_processes(run: &ProcessRecord) -> Vec<u32> {
+    if !run.shim.is_alive() {
+        return Vec::new();
+    }
+    let is_own = |pid: u32| {
+        fs::read_to_string(format!("/proc/{pid}/comm"))
+            .is_ok_and(|name| OWN_PROCESSES.contains(&name.as_str()))
+    };
+    let all = children(run.shim.pid).into_iter();
+    all.flat_map(|pid| {
+        if is_own(pid) {
+            children(pid)
+        } else {
+            vec![pid]
+        }
+    })
+    .collect()
+}
+
+/// True if a thread has neither stopped nor ended. It only stops after the write that it is in.
+fn is_running(pid: u32) -> bool {
+    let threads = fs::read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let mut stats = threads
+        .filter_map(|thread| ProcessStat::read(thread.file_name().to_str()?.parse().ok()?).ok());
+    stats.any(|stat| !b"TtZXx".contains(&stat.state))
+}

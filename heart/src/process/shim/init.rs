@@ -1,0 +1,108 @@
+//! Process 1 of a run in a sandbox: when it ends, all processes of the run end.
+//!
+//! The kernel kills all processes in a PID namespace when process 1 ends. Ours, the keeper, only waits for the end of
+//! the shim, so no process can outlive the shim, whatever it does. Orphans become its children, and the kernel reaps
+//! them.
+//!
+//! Images expect to be process 1 themselves, and some init programs refuse anything else. Their keeper stays outside,
+//! and kills that process when the shim ends.
+
+use std::os::fd::OwnedFd;
+use std::{fs, io};
+
+use rustix::pipe::{PipeFlags, pipe_with};
+use rustix::process::{
+    DumpableBehavior, Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal, set_dumpable_behavior,
+};
+
+use super::fork::{self, ForkSide};
+use crate::machine::processes::children;
+use crate::sandbox::Sandbox;
+
+/// The keeper of a PID namespace.
+#[derive(Debug)]
+pub(super) struct InitProcess {
+    process: Pid,
+    /// The kernel closes this pipe when the shim ends, which ends the keeper.
+    shim_lives: OwnedFd,
+}
+
+impl InitProcess {
+    /// Creates a new PID namespace for all future children of the calling shim.
+    pub(super) fn begin(sandbox: &Sandbox) -> io::Result<Self> {
+        if sandbox.runs_init() {
+            let keeper = Self::fork()?;
+            return sandbox.begin().map(|()| keeper);
+        }
+        sandbox.begin()?;
+        Self::fork()
+    }
+
+    fn fork() -> io::Result<Self> {
+        let (end, shim_lives) = pipe_with(PipeFlags::CLOEXEC)?;
+        match fork::fork()? {
+            ForkSide::Parent(process) => Ok(Self {
+                process,
+                shim_lives,
+            }),
+            ForkSide::Child => {
+                // On an error, the keeper ends, and the shim's next step fails.
+                keep(&end).ok();
+                fork::end()
+            }
+        }
+    }
+
+    /// Tells a keeper outside of the namespace which process is the first in it.
+    pub(super) fn guard(&self, first: Pid) -> io::Result<()> {
+        rustix::io::write(
+            &self.shim_lives,
+            &first.as_raw_nonzero().get().to_ne_bytes(),
+        )?;
+        Ok(())
+    }
+
+    /// Kills the keeper. If it is process 1, that kills all processes in the namespace.
+    pub(super) fn end(&self) {
+        // This fails only if the keeper has ended, and with it all others.
+        rustix::process::kill_process(self.process, Signal::KILL).ok();
+    }
+}
+
+/// Waits until the other end of the pipe is closed.
+fn keep(end: &OwnedFd) -> io::Result<()> {
+    rustix::stdio::dup2_stdin(end)?;
+    // One of them is the pipe for the shim's response to the heart, which must close when the shim closes it.
+    fork::close_leaked_descriptors();
+    fork::let_kernel_reap();
+    set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
+    rustix::thread::set_name(c"pm-keeper")?;
+    let read = |bytes: &mut [u8; 4]| {
+        rustix::io::retry_on_intr(|| rustix::io::read(rustix::stdio::stdin(), &mut *bytes))
+    };
+    let mut number = [0; 4];
+    read(&mut number)?;
+    if let Some(first) = Pid::from_raw(i32::from_ne_bytes(number)) {
+        let first = pidfd_open(first, PidfdFlags::empty())?;
+        read(&mut number)?;
+        pidfd_send_signal(first, Signal::KILL)?;
+    }
+    Ok(())
+}
+
+/// True if a process 1 would never notice a signal that ends any other process. The kernel drops those for which it
+/// has no handler.
+pub(super) fn misses(pid: u32, signal: Signal) -> bool {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let lacks = |field: &str| {
+        let mask = status
+            .lines()
+            .find_map(|line| u64::from_str_radix(line.strip_prefix(field)?.trim(), 16).ok());
+        mask.is_some_and(|mask| mask >> (signal.as_raw() - 1) & 1 == 0)
+    };
+    // `sigwait` unblocks the signals that it waits for.
+    let waits = fs::read_to_string(format!("/proc/{pid}/wchan"))
+        .is_ok_and(|call| call.contains("sigtimedwait") || call == "0");
+    let is_alone = !waits && status.contains("\nThreads:\t1\n") && children(pid).is_empty();
+    is_alone && ["SigCgt:", "SigBlk:", "SigIgn:"].into_iter().all(lacks)
+}

@@ -1,0 +1,279 @@
+//! Starts an application's process from a specification: fork, set up the process, execute the program.
+//!
+//! ```text
+//! shim  ──fork──┬── reads the pipe ─────────────────────────── it ends: the program runs ──► watches
+//!               └─► application: enter ── move in ── execute ──┘ or says what has failed
+//! ```
+//! Executing the program closes a pipe, so the shim knows exactly when it has succeeded.
+
+use std::ffi::CString;
+use std::fs::File;
+use std::io::{self, Read as _, Write as _};
+use std::os::fd::OwnedFd;
+use std::path::PathBuf;
+
+use nix::errno::Errno;
+use nix::sys::signal::SigSet;
+use rustix::pipe::{PipeFlags, pipe_with};
+use rustix::process::{Signal, WaitOptions};
+
+use super::fork::{self, ForkSide};
+use super::init::InitProcess;
+use super::lease::LeaseWatcher;
+use super::network::WaitingForwarder;
+use super::record::ProcessRecord;
+use super::specification::{RUN_VARIABLE, Specification, StoredSpecification};
+use super::streams::Streams;
+use crate::machine::processes::ProcessIdentity;
+use crate::sandbox::{Group, Sandbox};
+
+/// The search path if the environment has no `PATH`, as in the C library.
+const DEFAULT_PATH: &str = "/bin:/usr/bin";
+
+/// A started application.
+#[derive(Debug)]
+pub(super) struct LaunchedProcess {
+    /// The identities of the processes.
+    pub(super) record: ProcessRecord,
+    /// The pipe with its output.
+    pub(super) output: OwnedFd,
+    /// Its lease, if it needs one.
+    pub(super) lease: Option<LeaseWatcher>,
+    /// The keeper of its PID namespace, if it has a sandbox.
+    pub(super) keeper: Option<InitProcess>,
+}
+
+/// Starts the application of a run. The caller must be a shim. An error is a sentence for the user.
+pub(super) fn launch(stored: &StoredSpecification) -> Result<LaunchedProcess, String> {
+    let specification = &stored.specification;
+    let lease = hold(specification)?;
+    let describe = |error: io::Error| {
+        let program = specification.arguments.first();
+        let program = program.map_or("", String::as_str);
+        let directory = specification.directory.display();
+        format!("could not execute `{program}` in {directory}: {error}")
+    };
+    let plan = Plan::new(stored).map_err(describe)?;
+    let sandbox = specification.sandbox.as_ref();
+    let prepared = sandbox
+        .map(prepare)
+        .transpose()
+        .map(Option::unwrap_or_default);
+    let started = prepared
+        .and_then(|prepared| Ok((start(&plan, specification, &prepared)?, prepared.keeper)));
+    let ((record, output), keeper) = started.map_err(|error| {
+        if let Some(sandbox) = sandbox {
+            sandbox.leave();
+        }
+        describe(error)
+    })?;
+    Ok(LaunchedProcess {
+        record,
+        output,
+        lease,
+        keeper,
+    })
+}
+
+/// The parts of a sandbox that exist before its process.
+#[derive(Default)]
+struct Namespaces {
+    keeper: Option<InitProcess>,
+    users: Option<File>,
+}
+
+/// Prepares what a sandbox needs before a process enters it.
+fn prepare(sandbox: &Sandbox) -> io::Result<Namespaces> {
+    let users = super::users::namespace(sandbox)?;
+    if sandbox.beside.is_some() {
+        // This process ends with process 1 of the instance.
+        return sandbox.join_list().map(|()| Namespaces {
+            keeper: None,
+            users,
+        });
+    }
+    sandbox.limit()?;
+    let forwarder = sandbox
+        .network
+        .as_ref()
+        .map(WaitingForwarder::fork)
+        .transpose()?;
+    let keeper = Some(InitProcess::begin(sandbox)?);
+    forwarder.map(WaitingForwarder::connect).transpose()?;
+    Ok(Namespaces { keeper, users })
+}
+
+/// Checks the lease of an exclusive instance, without which it must not start.
+fn hold(specification: &Specification) -> Result<Option<LeaseWatcher>, String> {
+    let Some(lease) = &specification.lease else {
+        return Ok(None);
+    };
+    let lease = LeaseWatcher::begin(lease)
+        .map_err(|error| format!("could not read the lease of exclusive instances: {error}"))?;
+    lease.map(Some).ok_or_else(|| {
+        "no pacemaker has responded for too long: the exclusive instance may be running on another node"
+            .to_owned()
+    })
+}
+
+/// Forks the application's process and waits until it has executed the program.
+fn start(
+    plan: &Plan,
+    specification: &Specification,
+    namespaces: &Namespaces,
+) -> io::Result<(ProcessRecord, OwnedFd)> {
+    let (sandbox, streams) = (
+        specification.sandbox.as_ref(),
+        specification.streams.as_ref(),
+    );
+    let shim = ProcessIdentity::current()?;
+    let (output, application_output) = pipe_with(PipeFlags::CLOEXEC)?;
+    let output_pipe = rustix::fs::fstat(&output)?.st_ino;
+    let (failure, failure_sender) = pipe_with(PipeFlags::CLOEXEC)?;
+    let group = sandbox.and_then(|sandbox| sandbox.group.as_ref());
+    let birthplace = group.map(Group::birthplace).transpose()?.flatten();
+    let child = match fork::fork_into(birthplace.as_ref())? {
+        ForkSide::Parent(child) => child,
+        ForkSide::Child => {
+            let entered = match sandbox {
+                Some(sandbox) => enter(&application_output, streams)
+                    .and_then(|()| sandbox.enter(namespaces.users.as_ref())),
+                None => enter(&application_output, streams).and_then(|()| die_with(shim.pid)),
+            };
+            let entered = entered.and_then(|()| Ok(rustix::process::chdir(&plan.directory)?));
+            let error = match entered {
+                Ok(()) => plan.execute(),
+                Err(error) => error,
+            };
+            // If the shim cannot read this, it has died, and this process ends too.
+            File::from(failure_sender)
+                .write_all(error.to_string().as_bytes())
+                .ok();
+            fork::end()
+        }
+    };
+    drop((application_output, failure_sender));
+    let failed = |error| {
+        // The process may be running, or have ended already.
+        rustix::process::kill_process(child, Signal::KILL).ok();
+        rustix::process::waitpid(Some(child), WaitOptions::empty()).ok();
+        Err(error)
+    };
+    let guard = namespaces
+        .keeper
+        .as_ref()
+        .filter(|_| sandbox.is_some_and(Sandbox::runs_init));
+    if let Some(Err(error)) = guard.map(|keeper| keeper.guard(child)) {
+        return failed(error);
+    }
+    let mut reason = String::new();
+    if let Err(error) = File::from(failure).read_to_string(&mut reason) {
+        return failed(error);
+    }
+    if !reason.is_empty() {
+        return failed(io::Error::other(reason));
+    }
+    match ProcessIdentity::of(child.as_raw_nonzero().get().unsigned_abs()) {
+        Ok(application) => Ok((
+            ProcessRecord {
+                shim,
+                application,
+                output_pipe,
+            },
+            output,
+        )),
+        Err(error) => failed(error),
+    }
+}
+
+/// Sets up the calling process, a child of the shim, as applications expect: it leads a session, no signal is blocked,
+/// and its output goes to the shim.
+fn enter(output: &OwnedFd, streams: Option<&Streams>) -> io::Result<()> {
+    rustix::process::setsid()?;
+    match streams {
+        Some(streams) => streams.take()?,
+        None => {
+            rustix::stdio::dup2_stdout(output)?;
+            rustix::stdio::dup2_stderr(output)?;
+        }
+    }
+    Ok(SigSet::empty().thread_set_mask()?)
+}
+
+/// Makes the calling process die with the shim, for processes without a keeper.
+pub(super) fn die_with(shim: u32) -> io::Result<()> {
+    rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
+    let parent = rustix::process::getppid();
+    if parent.map(|pid| pid.as_raw_nonzero().get().unsigned_abs()) != Some(shim) {
+        // The shim died before the line above took effect, so nothing would ever stop this process.
+        return Err(io::ErrorKind::NotFound.into());
+    }
+    Ok(())
+}
+
+/// The arguments of `execve`.
+struct Plan {
+    directory: PathBuf,
+    /// The possible paths of the program, in the order of attempts.
+    programs: Vec<CString>,
+    arguments: Vec<CString>,
+    environment: Vec<CString>,
+}
+
+impl Plan {
+    fn new(stored: &StoredSpecification) -> io::Result<Self> {
+        let specification = &stored.specification;
+        let Some(program) = specification.arguments.first() else {
+            let words = "the command is empty";
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, words));
+        };
+        let environment = specification.environment.iter();
+        let environment = environment.chain(&specification.secrets.variables);
+        let environment = environment
+            .filter(|(name, _)| *name != RUN_VARIABLE)
+            .map(|(name, value)| format!("{name}={value}"))
+            .chain([format!("{RUN_VARIABLE}={}", stored.marker)]);
+        Ok(Self {
+            directory: specification.directory.clone(),
+            programs: texts(programs(program, specification))?,
+            arguments: texts(specification.arguments.clone())?,
+            environment: texts(environment)?,
+        })
+    }
+
+    /// Tries the possible paths of the program, and returns only if all fail. Like `execvp`, it skips files that are
+    /// not executable, and reports that reason if there is no other. Unlike `execvp`, it never tries a shell.
+    fn execute(&self) -> io::Error {
+        let mut reason = Errno::ENOENT;
+        for program in &self.programs {
+            let Err(errno) = nix::unistd::execve(program, &self.arguments, &self.environment);
+            match errno {
+                Errno::ENOENT | Errno::ENOTDIR => {}
+                Errno::EACCES => reason = Errno::EACCES,
+                errno => return errno.into(),
+            }
+        }
+        reason.into()
+    }
+}
+
+fn texts(list: impl IntoIterator<Item = String>) -> io::Result<Vec<CString>> {
+    let texts = list.into_iter().map(CString::new);
+    Ok(texts.collect::<Result<_, _>>()?)
+}
+
+/// The possible paths of a program, in the order of attempts.
+pub(super) fn programs(program: &str, specification: &Specification) -> Vec<String> {
+    if program.contains('/') {
+        return vec![program.to_owned()];
+    }
+    let places = path(specification).split(':');
+    let places = places.map(|place| if place.is_empty() { "." } else { place });
+    places.map(|place| format!("{place}/{program}")).collect()
+}
+
+/// The search path for programs.
+pub(super) fn path(specification: &Specification) -> &str {
+    let path = specification.environment.get("PATH");
+    path.map_or(DEFAULT_PATH, String::as_str)
+}

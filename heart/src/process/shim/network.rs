@@ -1,0 +1,96 @@
+//! Gives a sandbox its own network, and starts the process that forwards its connections.
+//!
+//! ```text
+//! router ──► allocated port ──forwarder──► the program's port      program ──► the internet, by veth or pasta
+//! program ──► db:5432 ────────forwarder──► the address in the heart's file
+//! ```
+//! The forwarder is a child of the shim, so it outlives the agent too. It is forked before the shim leaves the
+//! machine's network, and is the only process with sockets on both sides. To read on: `interfaces`, then `forwarder`.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::net::UnixStream;
+
+use nix::sched::{CloneFlags, setns, unshare};
+use rustix::process::geteuid;
+
+use super::fork::{self, ForkSide};
+use super::forwarder::Forwarder;
+use super::interfaces;
+use super::launch::die_with;
+use crate::sandbox::network::Network;
+
+/// The forwarder's response if the network works. Anything else is a message.
+const READY: &str = "ready";
+
+/// A forwarder that waits for the network of its shim.
+#[derive(Debug)]
+pub(super) struct WaitingForwarder(UnixStream);
+
+impl WaitingForwarder {
+    /// Forks the forwarder of the calling shim, which must still be in the machine's namespaces.
+    pub(super) fn fork(network: &Network) -> io::Result<Self> {
+        let (ours, theirs) = UnixStream::pair()?;
+        let shim = std::process::id();
+        if let ForkSide::Child = fork::fork()? {
+            // After the start, the heart notices the end of the forwarder by its port.
+            forward(network, shim, &theirs).ok();
+            fork::end()
+        }
+        Ok(Self(ours))
+    }
+
+    /// Moves the calling shim into a new network, and waits until the forwarder has set it up.
+    pub(super) fn connect(mut self) -> io::Result<()> {
+        unshare(CloneFlags::CLONE_NEWNET)?;
+        self.0.write_all(&[0])?;
+        let mut response = String::new();
+        self.0.read_to_string(&mut response)?;
+        if response == READY {
+            return Ok(());
+        }
+        Err(io::Error::other(format!(
+            "could not set up its network: {response}"
+        )))
+    }
+}
+
+/// The life of a forwarder.
+fn forward(network: &Network, shim: u32, socket: &UnixStream) -> io::Result<()> {
+    rustix::stdio::dup2_stdin(socket)?;
+    fork::close_leaked_descriptors();
+    die_with(shim)?;
+    rustix::thread::set_name(c"pm-forwarder")?;
+    // Without the privilege, the score stays ordinary.
+    fs::write(
+        "/proc/self/oom_score_adj",
+        super::supervise::SHIM_OUT_OF_MEMORY_SCORE,
+    )
+    .ok();
+    let mut socket = UnixStream::from(rustix::io::fcntl_dupfd_cloexec(rustix::stdio::stdin(), 0)?);
+    socket.read_exact(&mut [0])?;
+    let forwarder = set_up(network, shim);
+    let response = forwarder
+        .as_ref()
+        .map_or_else(ToString::to_string, |_| READY.to_owned());
+    socket.write_all(response.as_bytes())?;
+    socket.shutdown(std::net::Shutdown::Both)?;
+    forwarder?.run();
+    Ok(())
+}
+
+fn set_up(network: &Network, shim: u32) -> io::Result<Forwarder> {
+    let open = |name: &str| File::open(format!("/proc/{shim}/ns/{name}"));
+    let inside = open("net")?;
+    let mut commands = if geteuid().is_root() {
+        interfaces::add_veth(shim)?
+    } else {
+        interfaces::start_pasta(shim)?;
+        // Only this gives an ordinary user rights over the new network. It cancels the signal for the shim's end.
+        setns(open("user")?, CloneFlags::CLONE_NEWUSER)?;
+        die_with(shim)?;
+        String::new()
+    };
+    commands.push_str(&interfaces::commands_inside(network));
+    Forwarder::new(network, inside, commands)
+}

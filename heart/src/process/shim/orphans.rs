@@ -1,0 +1,255 @@
+//! Kills what is left of a run after its shim was killed.
+//!
+//! Without the shim, there is no tree of processes any more, because orphans become children of the machine's first
+//! process. They are recognized by the marks of their run: the recorded session, the run's marker in the environment,
+//! the run's output pipe, or a marked ancestor.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use common::id::InstanceId;
+use rustix::process::{Signal, pidfd_send_signal};
+
+use super::record::ProcessRecord;
+use super::specification::{self, RUN_VARIABLE, StoredSpecification};
+use super::tree::signal;
+use crate::machine::processes::{ProcessIdentity, ProcessStat, boot_id, every_process, pause};
+
+/// How many searches to make before killing; a search that finds no new process ends the round earlier.
+const LOOKS: usize = 64;
+
+/// The time limit for everything. It takes only a moment, unless a process replaces itself faster than it is found.
+const LIMIT: Duration = Duration::from_secs(10);
+
+/// Kills everything that is left of the run of `instance` in `run_directory` after its shim was killed.
+///
+/// This also kills a shim that is still alive. It never touches unrelated processes: a mark must contain the run's own
+/// unguessable marker, and a session must provably be the recorded one. It cannot find a process that left the
+/// session, replaced its environment, closed the output pipe and lost all marked ancestors before the shim died.
+///
+/// # Errors
+/// If `/proc` or the records are unreadable; `TimedOut` if a process does not end.
+pub fn kill_tree(run_directory: &Path, instance: InstanceId) -> io::Result<()> {
+    let marker = marker_of(run_directory, instance)?;
+    kill_recorded(run_directory, marker.as_deref())?;
+    if let Ok(stored) = StoredSpecification::read(run_directory)
+        && let Some(sandbox) = stored.specification.sandbox
+    {
+        sandbox.leave();
+    }
+    Ok(())
+}
+
+/// Kills what is left of the run of `process`, like [`kill_tree`], but not another run that has started in the
+/// directory meanwhile.
+///
+/// # Errors
+/// The same as [`kill_tree`].
+pub fn kill_tree_of(
+    run_directory: &Path,
+    instance: InstanceId,
+    process: &ProcessRecord,
+) -> io::Result<()> {
+    // The record is removed before the specification is replaced. So if it still exists, the marker that was read
+    // before it belongs to this run.
+    let marker = marker_of(run_directory, instance)?;
+    let marker = match ProcessRecord::read(run_directory)? {
+        Some(found) if found == *process => marker,
+        _ => None,
+    };
+    let is_of_this_boot = process.shim.boot_id == boot_id()?;
+    kill_run(Some(process).filter(|_| is_of_this_boot), marker.as_deref())
+}
+
+/// Cancels a requested run that has not been answered: kills what exists of it, and makes a shim that has not started
+/// yet end what it starts.
+///
+/// # Errors
+/// The same as [`kill_tree`]. The specification may then still exist, and the caller can try again.
+pub fn call_off(run_directory: &Path, instance: InstanceId) -> io::Result<()> {
+    let marker = marker_of(run_directory, instance)?;
+    kill_recorded(run_directory, marker.as_deref())?;
+    specification::remove(run_directory)?;
+    // A shim writes its record before it checks for its specification again. So if it still saw the specification, it
+    // is in the record by now; otherwise, it ends on its own.
+    kill_recorded(run_directory, marker.as_deref())
+}
+
+/// The marker of the run in a directory; `None` without a specification.
+fn marker_of(run_directory: &Path, instance: InstanceId) -> io::Result<Option<String>> {
+    let stored = match StoredSpecification::read(run_directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        stored => stored?,
+    };
+    if stored.specification.instance != instance {
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidInput,
+            format!(
+                "the run belongs to instance {}, not to {instance}",
+                stored.specification.instance
+            ),
+        ));
+    }
+    Ok(Some(stored.marker))
+}
+
+/// Kills the recorded run of a directory, and all processes with this marker.
+pub(super) fn kill_recorded(run_directory: &Path, marker: Option<&str>) -> io::Result<()> {
+    let boot = boot_id()?;
+    let record = ProcessRecord::read(run_directory)?.filter(|record| record.shim.boot_id == boot);
+    kill_run(record.as_ref(), marker)
+}
+
+/// Kills the shim in a record of this boot, and all processes with the marks of its run.
+fn kill_run(record: Option<&ProcessRecord>, marker: Option<&str>) -> io::Result<()> {
+    if record.is_none() && marker.is_none() {
+        return Ok(());
+    }
+    if let Some(record) = record {
+        kill_shim(&record.shim)?;
+    }
+    kill_marked(&RunMarkers {
+        variable: marker.map(|marker| format!("{RUN_VARIABLE}={marker}").into_bytes()),
+        application: record.map(|record| record.application.clone()),
+        output_pipe: record.map_or(0, |record| record.output_pipe),
+    })
+}
+
+fn kill_shim(shim: &ProcessIdentity) -> io::Result<()> {
+    let Some(descriptor) = shim.open_pidfd()? else {
+        return Ok(());
+    };
+    match pidfd_send_signal(&descriptor, Signal::KILL) {
+        Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
+        Err(errno) => Err(errno.into()),
+    }
+}
+
+fn kill_marked(marks: &RunMarkers) -> io::Result<()> {
+    let deadline = Instant::now() + LIMIT;
+    loop {
+        let mut stopped = BTreeMap::new();
+        for _ in 0..LOOKS {
+            let fresh: Vec<(u32, ProcessStat)> = marks
+                .marked()?
+                .into_iter()
+                .filter(|(pid, _)| !stopped.contains_key(pid))
+                .collect();
+            if fresh.is_empty() {
+                break;
+            }
+            for (pid, stat) in fresh {
+                signal(pid, stat.start_time_ticks, Signal::STOP);
+                stopped.insert(pid, stat);
+            }
+        }
+        if stopped.is_empty() {
+            return Ok(());
+        }
+        for (pid, stat) in &stopped {
+            signal(*pid, stat.start_time_ticks, Signal::KILL);
+        }
+        if Instant::now() > deadline {
+            return Err(io::Error::new(
+                io::ErrorKind::TimedOut,
+                format!("{} killed processes have not ended", stopped.len()),
+            ));
+        }
+        pause();
+    }
+}
+
+/// Running processes. Zombies are excluded, because they cannot fork and need not be killed.
+type Processes = BTreeMap<u32, ProcessStat>;
+
+/// The marks by which the processes of a run are recognized.
+struct RunMarkers {
+    /// `PM_RUN` with the run's marker, if known.
+    variable: Option<Vec<u8>>,
+    application: Option<ProcessIdentity>,
+    output_pipe: u64,
+}
+
+impl RunMarkers {
+    fn marked(&self) -> io::Result<Processes> {
+        let mut processes: Processes = every_process()?
+            .into_iter()
+            .filter(|(_, stat)| !stat.is_dead())
+            .collect();
+        let own = std::process::id();
+        let mut marked: BTreeSet<u32> = processes
+            .keys()
+            .copied()
+            .filter(|pid| self.in_environment(*pid) || self.holds_pipe(*pid))
+            .collect();
+        if let Some(application) = &self.application {
+            marked.extend(session_of(application, &processes, &marked));
+        }
+        add_descendants(&processes, &mut marked);
+        processes.retain(|pid, _| marked.contains(pid) && *pid != own);
+        Ok(processes)
+    }
+
+    fn in_environment(&self, pid: u32) -> bool {
+        let Some(wanted) = &self.variable else {
+            return false;
+        };
+        fs::read(format!("/proc/{pid}/environ")).is_ok_and(|environment| {
+            environment
+                .split(|byte| *byte == 0)
+                .any(|variable| variable == wanted)
+        })
+    }
+
+    /// Checks only standard output and error, because the application got the pipe there.
+    fn holds_pipe(&self, pid: u32) -> bool {
+        let wanted = format!("pipe:[{}]", self.output_pipe);
+        self.output_pipe != 0
+            && [1, 2].into_iter().any(|descriptor| {
+                fs::read_link(format!("/proc/{pid}/fd/{descriptor}"))
+                    .is_ok_and(|target| target.as_os_str().as_bytes() == wanted.as_bytes())
+            })
+    }
+}
+
+/// The members of the application's session, if the session is still the recorded one.
+///
+/// The kernel does not reuse a session's number while it has members. It is the recorded session if its leader still
+/// has the recorded identity, or if a member is marked.
+fn session_of(
+    application: &ProcessIdentity,
+    processes: &Processes,
+    marked: &BTreeSet<u32>,
+) -> Vec<u32> {
+    let members: Vec<u32> = processes
+        .iter()
+        .filter(|(_, stat)| stat.session == application.pid)
+        .map(|(pid, _)| *pid)
+        .collect();
+    let leader_lives = processes
+        .get(&application.pid)
+        .is_some_and(|stat| stat.start_time_ticks == application.start_time_ticks);
+    if leader_lives || members.iter().any(|member| marked.contains(member)) {
+        members
+    } else {
+        Vec::new()
+    }
+}
+
+fn add_descendants(processes: &Processes, found: &mut BTreeSet<u32>) {
+    let mut children: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
+    for (pid, stat) in processes {
+        children.entry(stat.parent).or_default().push(*pid);
+    }
+    let mut open: Vec<u32> = found.iter().copied().collect();
+    while let Some(parent) = open.pop() {
+        for child in children.get(&parent).into_iter().flatten() {
+            if found.insert(*child) {
+                open.push(*child);
+            }
+        }
+    }
+}

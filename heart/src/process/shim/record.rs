@@ -1,0 +1,157 @@
+//! The records that a shim writes to disk: its processes (`process.json`) and how the run ended (`exit.json`).
+//!
+//! Both are written under a temporary name and renamed, so a reader sees a whole record or none. They are not flushed:
+//! after a power cut, the boot ID shows that these processes are no longer running.
+
+use std::path::Path;
+use std::time::SystemTime;
+use std::{fs, io};
+
+use common::time::Timestamp;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::machine::processes::ProcessIdentity;
+use crate::sandbox::LimitEvents;
+
+const PROCESS: &str = "process.json";
+const EXIT: &str = "exit.json";
+
+/// The processes of a run, written once the application has been executed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProcessRecord {
+    /// The shim, which runs until all processes of the application have ended.
+    pub shim: ProcessIdentity,
+    /// The application's main process, leader of its own session and process group.
+    pub application: ProcessIdentity,
+    /// The inode of the pipe for the application's output, which identifies the processes that still hold it.
+    #[serde(default)]
+    pub output_pipe: u64,
+}
+
+/// The result of a start: a shim's response to its spawner.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Started {
+    /// The application has been executed. `process.json` also exists, unless the disk is full.
+    Running(ProcessRecord),
+    /// The application could not be executed, and the shim is about to exit.
+    Failed {
+        /// What was tried, and the error of the system.
+        message: String,
+    },
+}
+
+/// How a run ended, written when all processes of the application have ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExitRecord {
+    /// How the main process ended.
+    #[serde(flatten)]
+    pub ending: Ending,
+    /// When the record was written, by the machine's clock.
+    pub at: Timestamp,
+    /// True if a stop had been requested before the main process ended.
+    #[serde(default)]
+    pub stop_requested: bool,
+    /// True if the shim stopped an exclusive instance because its lease had expired.
+    #[serde(default)]
+    pub cut_off: bool,
+    /// How often limits stopped the processes.
+    #[serde(default)]
+    pub refused: LimitEvents,
+    /// Bytes of output that could not be written to disk; zero on a healthy disk.
+    #[serde(default)]
+    pub output_lost: u64,
+}
+
+/// How the main process ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum Ending {
+    /// It exited.
+    Exited {
+        /// The exit code, 0 to 255.
+        code: i32,
+    },
+    /// A signal ended it.
+    Signalled {
+        /// The signal's number.
+        signal: i32,
+    },
+    /// It was never executed.
+    LaunchFailed {
+        /// What was tried, and the error of the system.
+        message: String,
+    },
+}
+
+impl ProcessRecord {
+    /// Reads the record of a run; `None` if the application has not been executed.
+    ///
+    /// # Errors
+    /// If the file exists, but is unreadable or invalid.
+    pub fn read(run_directory: &Path) -> io::Result<Option<Self>> {
+        read(&run_directory.join(PROCESS))
+    }
+
+    /// When the record was written: right after the application was executed, unless the disk was full.
+    pub(crate) fn written(run_directory: &Path) -> io::Result<SystemTime> {
+        fs::metadata(run_directory.join(PROCESS))?.modified()
+    }
+
+    /// Writes the record.
+    pub(crate) fn write(&self, run_directory: &Path) -> io::Result<()> {
+        write(self, run_directory, PROCESS)
+    }
+
+    /// Removes the record, unless it belongs to another run.
+    pub(crate) fn remove(&self, run_directory: &Path) -> io::Result<()> {
+        match Self::read(run_directory)? {
+            Some(found) if found == *self => remove_if_present(&run_directory.join(PROCESS)),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl ExitRecord {
+    /// Reads the record of a run; `None` if it has not ended, or if its shim was killed.
+    ///
+    /// # Errors
+    /// If the file exists, but is unreadable or invalid.
+    pub fn read(run_directory: &Path) -> io::Result<Option<Self>> {
+        read(&run_directory.join(EXIT))
+    }
+
+    /// Writes the record.
+    pub(crate) fn write(&self, run_directory: &Path) -> io::Result<()> {
+        write(self, run_directory, EXIT)
+    }
+}
+
+/// Removes the records of an earlier run.
+pub(crate) fn remove_all(run_directory: &Path) -> io::Result<()> {
+    remove_if_present(&run_directory.join(PROCESS))?;
+    remove_if_present(&run_directory.join(EXIT))
+}
+
+/// Removes a file, if it exists.
+pub(crate) fn remove_if_present(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    }
+}
+
+fn read<Record: DeserializeOwned>(path: &Path) -> io::Result<Option<Record>> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(Some(serde_json::from_slice(&bytes)?)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+fn write<Record: Serialize>(record: &Record, run_directory: &Path, name: &str) -> io::Result<()> {
+    let temporary = run_directory.join(format!("{name}.tmp"));
+    fs::write(&temporary, serde_json::to_vec(record)?)?;
+    fs::rename(temporary, run_directory.join(name))
+}

@@ -1,0 +1,431 @@
+//! A single run: start the application, log its output, wait, stop, clean up, and record the end.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::ExitStatus;
+use std::time::{Duration, Instant};
+
+use common::application::StopSignal;
+use nix::sys::signalfd::SignalFd;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, WaitOptions};
+
+use super::init::{self, InitProcess};
+use super::launch::{LaunchedProcess, launch};
+use super::lease::LeaseWatcher;
+use super::log::{Step, Writer};
+use super::record::{Ending, ExitRecord, ProcessRecord, Started};
+use super::specification::{Specification, StoredSpecification};
+use super::start_request::LaunchRequest;
+use super::streams::Streams;
+use super::{prepare, tree};
+use crate::machine::clock::wall_clock;
+use crate::sandbox::{LimitEvents, Sandbox};
+
+/// The pause after a failed write of output.
+const DISK_RETRY: Duration = Duration::from_secs(1);
+
+/// How often to check during a stop whether the main process's children have ended too.
+const ORPHANS_LOOK: Duration = Duration::from_millis(10);
+
+/// The out-of-memory killer should choose the shim last: it is small, and the application dies with it.
+pub(super) const SHIM_OUT_OF_MEMORY_SCORE: &str = "-900";
+
+/// The life of a shim: starts the application of a run, and supervises it until all its processes have ended. Writes
+/// the result of the start to `answer`.
+///
+/// A canceled run ends without a record as soon as the shim notices.
+///
+/// # Errors
+/// If no record could be written. Nothing is running then.
+pub(super) fn run(order: &LaunchRequest, streams: Option<Streams>, answer: File) -> io::Result<()> {
+    let (signals, mut stored) = match begin(order) {
+        Ok(begun) => begun,
+        Err(message) => return tell(answer, &Started::Failed { message }),
+    };
+    let run_directory = &order.run_directory;
+    stored.specification.streams = streams;
+    let launched = launch(&stored);
+    // Close our copies: otherwise, the caller would never see the end of the output.
+    stored.specification.streams = None;
+    let launched = match launched {
+        Ok(launched) => launched,
+        Err(message) => {
+            let failure = Ending::LaunchFailed {
+                message: message.clone(),
+            };
+            let written = if order.is_called_off() {
+                Ok(())
+            } else {
+                exit_record(failure, false, 0).write(run_directory)
+            };
+            return tell(answer, &Started::Failed { message }).and(written);
+        }
+    };
+    let mut supervision = Supervision::new(order, stored.specification, launched, signals)?;
+    supervision.write_record();
+    let started = Started::Running(supervision.record.clone());
+    // This fails if the heart was killed meanwhile. The next one finds the record.
+    tell(answer, &started).ok();
+    // Without the privilege, as on a developer's machine, the score stays ordinary.
+    fs::write("/proc/self/oom_score_adj", SHIM_OUT_OF_MEMORY_SCORE).ok();
+    let ending = supervision.wait();
+    supervision.clean_up();
+    if supervision.is_called_off || order.is_called_off() {
+        return supervision.record.remove(run_directory);
+    }
+    let lost = supervision.drain_output();
+    let ending = supervision.ending.take().unwrap_or(ending);
+    let mut record = exit_record(ending, supervision.deadline.is_some(), lost);
+    record.cut_off = supervision.is_cut_off;
+    record.refused = supervision.refused;
+    record.write(run_directory)
+}
+
+/// Sets up the process as a shim, and reads what to run. An error is a sentence for the user.
+fn begin(order: &LaunchRequest) -> Result<(SignalFd, StoredSpecification), String> {
+    let signals = prepare::become_shim()
+        .map_err(|error| format!("could not set up the application's supervisor: {error}"))?;
+    let stored = order
+        .specification()
+        .map_err(|error| format!("could not read the specification: {error}"))?;
+    Ok((signals, stored))
+}
+
+/// Sends the result of a start to the spawner. The response ends when the file is closed.
+pub(super) fn tell(mut answer: File, started: &Started) -> io::Result<()> {
+    answer.write_all(&serde_json::to_vec(started)?)
+}
+
+/// A running application under supervision.
+struct Supervision<'a> {
+    order: &'a LaunchRequest,
+    specification: Specification,
+    application: Pid,
+    record: ProcessRecord,
+    /// False until the record has been written to disk.
+    is_recorded: bool,
+    /// True once the specification is gone or belongs to another run.
+    is_called_off: bool,
+    /// The read end of the application's output; none once all writers have closed it.
+    output: Option<OwnedFd>,
+    /// The log, which is opened for the first output.
+    writer: Option<Writer>,
+    signals: SignalFd,
+    /// How the main process ended, once it has been reaped.
+    ending: Option<Ending>,
+    /// True while this process has children.
+    has_children: bool,
+    /// The end of the grace period, once a stop has been requested.
+    deadline: Option<Instant>,
+    /// When to try again after a failed write.
+    disk_retry: Option<Instant>,
+    /// The valid lease of an exclusive instance.
+    lease: Option<LeaseWatcher>,
+    /// True once the lease has expired.
+    is_cut_off: bool,
+    /// The keeper of the PID namespace, if there is a sandbox.
+    keeper: Option<InitProcess>,
+    /// How often limits stopped the processes in the sandbox.
+    refused: LimitEvents,
+}
+
+impl<'a> Supervision<'a> {
+    fn new(
+        order: &'a LaunchRequest,
+        specification: Specification,
+        launched: LaunchedProcess,
+        signals: SignalFd,
+    ) -> io::Result<Self> {
+        let LaunchedProcess {
+            record,
+            output,
+            lease,
+            keeper,
+        } = launched;
+        let application = i32::try_from(record.application.pid).ok();
+        Ok(Self {
+            order,
+            specification,
+            application: application
+                .and_then(Pid::from_raw)
+                .ok_or(io::ErrorKind::InvalidData)?,
+            record,
+            is_recorded: false,
+            is_called_off: false,
+            output: Some(output),
+            writer: None,
+            signals,
+            ending: None,
+            has_children: true,
+            deadline: None,
+            disk_retry: None,
+            lease,
+            is_cut_off: false,
+            keeper,
+            refused: LimitEvents::default(),
+        })
+    }
+
+    /// Writes the record of the processes, or schedules another attempt.
+    ///
+    /// Checks the specification before, to avoid overwriting the record of another run, and after, because canceling a
+    /// run first removes the specification and then looks for the record.
+    fn write_record(&mut self) {
+        self.is_called_off = self.order.is_called_off();
+        if self.is_called_off {
+            return;
+        }
+        match self.record.write(&self.order.run_directory) {
+            Ok(()) => self.is_recorded = true,
+            Err(_) => self.disk_retry = Some(Instant::now() + DISK_RETRY),
+        }
+        self.is_called_off = self.order.is_called_off();
+    }
+
+    /// Waits until the main process has ended, or until the grace period of a stop is over.
+    fn wait(&mut self) -> Ending {
+        loop {
+            self.reap();
+            if self.is_called_off {
+                return Ending::Signalled {
+                    signal: Signal::KILL.as_raw(),
+                };
+            }
+            if let Some(ending) = &self.ending
+                && !(self.deadline.is_some() && self.group_lives())
+            {
+                return ending.clone();
+            }
+            if self
+                .deadline
+                .is_some_and(|deadline| deadline <= Instant::now())
+            {
+                return Ending::Signalled {
+                    signal: Signal::KILL.as_raw(),
+                };
+            }
+            self.take_events();
+        }
+    }
+
+    /// During a stop, other processes in the main process's group may use the rest of the grace period.
+    fn group_lives(&self) -> bool {
+        self.has_children && rustix::process::test_kill_process_group(self.application).is_ok()
+    }
+
+    /// Waits for the next event, and handles it.
+    fn take_events(&mut self) {
+        let now = Instant::now();
+        if self.disk_retry.is_some_and(|retry| retry <= now) {
+            self.disk_retry = None;
+            if !self.is_recorded {
+                self.write_record();
+                if self.is_called_off {
+                    return;
+                }
+            }
+        }
+        // In a sandbox, the keeper reaps orphans, so this process is not notified when they end.
+        let is_left_to_orphans = self.keeper.is_some() && self.ending.is_some();
+        let look = is_left_to_orphans.then(|| now + ORPHANS_LOOK);
+        let wake = [self.deadline, self.disk_retry, look]
+            .into_iter()
+            .flatten()
+            .min()
+            .map(|wake| timespec(wake.saturating_duration_since(now)));
+        let signals = PollFd::new(&self.signals, PollFlags::IN);
+        let lease = self.lease.as_ref();
+        let lease = lease.map(|lease| PollFd::new(lease, PollFlags::IN));
+        let output = self.output.as_ref().filter(|_| self.disk_retry.is_none());
+        let output = output.map(|output| PollFd::new(output, PollFlags::IN));
+        let has_place = output.is_some();
+        // Missing descriptors are replaced by one that is polled anyway.
+        let mut events = [
+            signals.clone(),
+            lease.unwrap_or_else(|| signals.clone()),
+            output.unwrap_or(signals),
+        ];
+        if poll(&mut events, wake.as_ref()).is_err() {
+            return;
+        }
+        let [is_signalled, is_lease_due, is_readable] =
+            events.each_ref().map(|event| !event.revents().is_empty());
+        let has_output = is_readable && has_place;
+        if is_signalled {
+            self.take_signals();
+        }
+        if is_lease_due {
+            self.look_at_lease();
+        }
+        if has_output {
+            self.take_output();
+        }
+    }
+
+    fn take_signals(&mut self) {
+        while let Ok(Some(signal)) = self.signals.read_signal() {
+            if signal.ssi_signo == libc::SIGTERM.unsigned_abs() && self.deadline.is_none() {
+                self.begin_stop();
+            }
+        }
+    }
+
+    fn begin_stop(&mut self) {
+        let specification = &self.specification;
+        let signal = stop_signal(specification.stop_signal);
+        let is_init = specification
+            .sandbox
+            .as_ref()
+            .is_some_and(Sandbox::runs_init);
+        let grace = if signal == Signal::KILL
+            || is_init && init::misses(self.record.application.pid, signal)
+        {
+            Duration::ZERO
+        } else {
+            specification.grace.duration()
+        };
+        self.deadline = Some(Instant::now() + grace);
+        // Signal the group only while the main process has not been reaped, because its number cannot be reused until
+        // then.
+        if self.ending.is_none() {
+            rustix::process::kill_process_group(self.application, signal).ok();
+        }
+    }
+
+    /// Unless the lease has been extended, stops the application within the lease's grace period.
+    fn look_at_lease(&mut self) {
+        let Some(lease) = &mut self.lease else { return };
+        if lease.holds().unwrap_or(false) {
+            return;
+        }
+        let limit = Instant::now() + lease.grace_left();
+        self.lease = None;
+        self.is_cut_off = true;
+        if self.deadline.is_none() {
+            self.begin_stop();
+        }
+        // A stop that is already in progress may have a longer grace period, which does not apply here.
+        self.deadline = self.deadline.map(|deadline| deadline.min(limit));
+    }
+
+    fn take_output(&mut self) {
+        match self.move_output() {
+            Ok(Step::Moved | Step::Empty) => {}
+            Ok(Step::Ended) => self.output = None,
+            Err(_) => self.disk_retry = Some(Instant::now() + DISK_RETRY),
+        }
+    }
+
+    /// Moves output from the pipe to the log once. Opens the log if necessary.
+    fn move_output(&mut self) -> io::Result<Step> {
+        let Some(output) = &self.output else {
+            return Ok(Step::Ended);
+        };
+        let writer = match &mut self.writer {
+            Some(writer) => writer,
+            None => {
+                let specification = &self.specification;
+                let writer = Writer::open(&specification.log_directory, specification.log_limits)?;
+                self.writer
+                    .insert(writer.masking(&specification.secrets.masked))
+            }
+        };
+        writer.take_from(output.as_fd())
+    }
+
+    /// Reaps all children that have ended, including adopted ones.
+    fn reap(&mut self) {
+        loop {
+            match rustix::process::wait(WaitOptions::NOHANG) {
+                Ok(Some((pid, status))) if pid == self.application => {
+                    self.ending = Some(ending_of(ExitStatus::from_raw(status.as_raw())));
+                }
+                Ok(Some(_)) | Err(Errno::INTR) => {}
+                Ok(None) => {
+                    self.has_children = true;
+                    return;
+                }
+                Err(_) => {
+                    self.has_children = false;
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Kills and reaps everything that is left, and removes the sandbox.
+    fn clean_up(&mut self) {
+        if let Some(keeper) = &self.keeper {
+            keeper.end();
+        }
+        tree::kill_descendants(|| {
+            self.reap();
+            self.has_children
+        })
+        // A process that does not end is in uninterruptible sleep. It has been killed, and dies when it wakes up.
+        .ok();
+        if let Some(sandbox) = &self.specification.sandbox {
+            self.refused = sandbox.refused();
+            sandbox.leave();
+        }
+    }
+
+    /// Moves the rest of the output to the log. Returns how many bytes could not be written.
+    fn drain_output(&mut self) -> u64 {
+        loop {
+            match self.move_output() {
+                Ok(Step::Moved) => {}
+                Ok(Step::Empty | Step::Ended) => return 0,
+                Err(_) => {
+                    let left = self.output.as_ref().map(rustix::io::ioctl_fionread);
+                    return left.and_then(Result::ok).unwrap_or(0);
+                }
+            }
+        }
+    }
+}
+
+fn exit_record(ending: Ending, stop_requested: bool, output_lost: u64) -> ExitRecord {
+    ExitRecord {
+        ending,
+        at: wall_clock(),
+        stop_requested,
+        cut_off: false,
+        refused: LimitEvents::default(),
+        output_lost,
+    }
+}
+
+fn ending_of(status: ExitStatus) -> Ending {
+    match (status.code(), status.signal()) {
+        (Some(code), _) => Ending::Exited { code },
+        (None, signal) => Ending::Signalled {
+            signal: signal.unwrap_or_default(),
+        },
+    }
+}
+
+fn stop_signal(signal: StopSignal) -> Signal {
+    match signal {
+        StopSignal::Term => Signal::TERM,
+        StopSignal::Int => Signal::INT,
+        StopSignal::Quit => Signal::QUIT,
+        StopSignal::Hup => Signal::HUP,
+        StopSignal::Usr1 => Signal::USR1,
+        StopSignal::Usr2 => Signal::USR2,
+        StopSignal::Winch => Signal::WINCH,
+        StopSignal::Kill => Signal::KILL,
+    }
+}
+
+/// The remaining time, rounded up so that `poll` does not return too early.
+fn timespec(duration: Duration) -> Timespec {
+    Timespec::try_from(duration).unwrap_or(Timespec {
+        tv_sec: i64::MAX,
+        tv_nsec: 0,
+    })
+}

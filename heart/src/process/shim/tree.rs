@@ -1,0 +1,122 @@
+//! Kills all descendants of the shim, whatever they do to escape.
+//!
+//! The shim is a subreaper: orphans become its children, so no process can leave the tree. The tree is walked from the
+//! top, and every process is stopped before its children are listed, so that it cannot create more behind the walk.
+//! When a walk finds no new process, all are killed. Processes that constantly replace themselves are a race, which
+//! runs at high priority, and again until it is won.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+
+use crate::machine::processes::{ProcessStat, children, pause};
+
+/// How many walks to make before killing; a walk that finds no new process ends the round earlier.
+const WALKS: usize = 64;
+
+/// How long killed processes may take to end once no new ones appear. Only processes in uninterruptible sleep take
+/// longer than a moment, and they die when they wake up.
+pub(crate) const VANISH_LIMIT: Duration = Duration::from_secs(10);
+
+/// The kernel runs a process with this priority before all ordinary ones.
+const HIGHEST_PRIORITY: i32 = -20;
+
+/// Kills all descendants of the calling process. `reap` must reap all children that have ended, and return whether
+/// there are others.
+///
+/// # Errors
+/// `TimedOut` if a killed process does not end.
+pub(crate) fn kill_descendants(mut reap: impl FnMut() -> bool) -> io::Result<()> {
+    // Without the privilege, the race takes longer.
+    rustix::process::setpriority_process(None, HIGHEST_PRIORITY).ok();
+    let mut tree = Tree::default();
+    let mut deadline = Instant::now() + VANISH_LIMIT;
+    while reap() {
+        let mut found = 0;
+        for _ in 0..WALKS {
+            let fresh = tree.stop_all();
+            found += fresh;
+            if fresh == 0 {
+                break;
+            }
+        }
+        tree.kill_all();
+        let now = Instant::now();
+        if found > 0 {
+            deadline = now + VANISH_LIMIT;
+        } else if now > deadline {
+            return Err(io::ErrorKind::TimedOut.into());
+        } else {
+            pause();
+        }
+    }
+    Ok(())
+}
+
+/// The stopped processes, by PID and start time.
+#[derive(Default)]
+struct Tree {
+    stopped: BTreeSet<(u32, u64)>,
+}
+
+impl Tree {
+    /// Walks the tree once, and stops all running processes. Returns how many were new.
+    fn stop_all(&mut self) -> usize {
+        let own = std::process::id();
+        let mut fresh = 0;
+        let mut open = vec![own];
+        let mut seen = BTreeSet::from([own]);
+        while let Some(parent) = open.pop() {
+            for child in children(parent) {
+                if !seen.insert(child) {
+                    continue;
+                }
+                let Some((descriptor, stat)) = descendant(child, parent) else {
+                    continue;
+                };
+                if !stat.is_dead() && self.stopped.insert((child, stat.start_time_ticks)) {
+                    fresh += 1;
+                    // This fails only if the process has ended, which is fine too.
+                    pidfd_send_signal(descriptor, Signal::STOP).ok();
+                }
+                open.push(child);
+            }
+        }
+        fresh
+    }
+
+    /// Kills all stopped processes.
+    fn kill_all(&self) {
+        for (pid, start_time_ticks) in &self.stopped {
+            signal(*pid, *start_time_ticks, Signal::KILL);
+        }
+    }
+}
+
+/// Opens `pid`, which was listed as a child of `parent`, if it still is, or if it has become the shim's child.
+///
+/// The parent is read after opening, so it proves that the pidfd refers to a descendant, not to an unrelated process
+/// that has got the PID meanwhile.
+fn descendant(pid: u32, parent: u32) -> Option<(OwnedFd, ProcessStat)> {
+    let descriptor = open(pid)?;
+    let stat = ProcessStat::read(pid).ok()?;
+    let is_own = stat.parent == parent || stat.parent == std::process::id();
+    is_own.then_some((descriptor, stat))
+}
+
+/// Sends a signal to `pid` if it is still the process that started at that time.
+pub(super) fn signal(pid: u32, start_time_ticks: u64, signal: Signal) {
+    let Some(descriptor) = open(pid) else { return };
+    if ProcessStat::read(pid).is_ok_and(|stat| stat.start_time_ticks == start_time_ticks) {
+        // This fails only if the process has ended, which is fine too.
+        pidfd_send_signal(descriptor, signal).ok();
+    }
+}
+
+fn open(pid: u32) -> Option<OwnedFd> {
+    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw)?;
+    pidfd_open(pid, PidfdFlags::empty()).ok()
+}

@@ -1,0 +1,349 @@
+//! Runtimes: what runs applications, and which versions this node has.
+//!
+//! Each runtime has its own file and a line in `RUNTIMES`. [`common::manifest::runtime`] declares its parameters in
+//! manifests. A node searches once for installed versions, and offers each under all its prefixes: `3.11.7` as `3`,
+//! `3.11` and `3.11.7`. So pacemakers only compare strings, and the node chooses the newest version that fits.
+
+mod go;
+mod image;
+mod java;
+mod language;
+mod managed;
+mod node;
+mod php;
+mod python;
+mod ruby;
+pub mod server;
+mod shell;
+mod static_files;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+use common::application::{Program, RuntimeSpec};
+use common::assignment::AssignedInstance;
+use common::fetched_language::{self, FETCHED, FetchableLanguage};
+use common::id::PluginName;
+use common::instance::{Failure, FailureCode};
+use common::manifest::runtime::{IMAGE, LATEST, NODE, PYTHON};
+
+use crate::failure::{failure, failure_of};
+use crate::machine::directories::WorkDirectory;
+use crate::sandbox::COMMANDS;
+
+pub use language::{Installed, Language, Version};
+pub use managed::is_managed_server;
+
+/// The runtimes that manifests can name.
+const RUNTIMES: &[&dyn Runtime] = &[
+    &shell::Shell,
+    &static_files::StaticFiles,
+    &python::Python,
+    &node::Node,
+    &ruby::Ruby,
+    &php::Php,
+    &java::Java,
+    &go::Go,
+    &image::Image,
+];
+
+/// All runtimes of this release, with those of managed servers.
+fn runtimes() -> impl Iterator<Item = &'static dyn Runtime> {
+    let servers = server::KINDS.iter();
+    let servers = servers.map(|kind| kind as &dyn Runtime);
+    RUNTIMES.iter().copied().chain(servers)
+}
+
+/// The versions on this machine, which is searched on first use.
+static INSTALLED: LazyLock<BTreeMap<&str, Vec<Installed>>> = LazyLock::new(|| {
+    let languages = runtimes().filter_map(|runtime| {
+        let Versions::Installed(language) = runtime.versions() else {
+            return None;
+        };
+        Some((runtime.name(), language.installed()))
+    });
+    languages.collect()
+});
+
+/// A way to run applications.
+pub trait Runtime: Sync {
+    /// The name in a manifest.
+    fn name(&self) -> &'static str;
+
+    /// Its versions, and what they add to the environment of commands.
+    fn versions(&self) -> Versions;
+
+    /// The program to execute and its arguments: by default, the launch command. `_program` is the chosen version's
+    /// program, if versions are installed on the node.
+    ///
+    /// # Errors
+    /// If the instance cannot be started with this runtime.
+    fn arguments(
+        &self,
+        start: &Start<'_>,
+        _program: Option<&Path>,
+    ) -> Result<Vec<String>, Failure> {
+        start.launch_command()
+    }
+}
+
+/// The versions of a runtime.
+#[derive(Clone, Copy, Debug)]
+pub enum Versions {
+    /// A part of `pm`: every node of this release has this version, and the environment does not change.
+    Own(&'static str),
+    /// The versions that are installed on the node.
+    Installed(&'static Language),
+}
+
+/// The instance to start.
+#[derive(Debug)]
+pub struct Start<'a> {
+    pub(crate) assigned: &'a AssignedInstance,
+    /// None for a standalone type.
+    pub(crate) port: Option<u16>,
+    /// The package, as the agent sees it.
+    pub(crate) code: PathBuf,
+    /// The `pm` binary.
+    pub(crate) pm: &'a Path,
+    /// True if only this machine needs to reach it.
+    pub(crate) is_local: bool,
+}
+
+impl Start<'_> {
+    fn launch_command(&self) -> Result<Vec<String>, Failure> {
+        match &self.assigned.runtime.program {
+            Program::Command { launch_command } => {
+                common::launch::arguments(launch_command, self.port)
+                    .map_err(|error| failure_of(FailureCode::LaunchFailed, &error))
+            }
+            Program::Static { .. }
+            | Program::Image(_)
+            | Program::Environment
+            | Program::Unsupported => Err(self.nothing_to_run()),
+        }
+    }
+
+    /// Reports a version without parameters for its runtime: pacemakers drop those that their release does not know.
+    fn nothing_to_run(&self) -> Failure {
+        let text = format!(
+            "the version was deployed through a pacemaker whose release does not know {}: upgrade all pacemakers, then deploy it again",
+            self.assigned.runtime.plugin
+        );
+        failure(FailureCode::Unsupported, text)
+    }
+}
+
+/// A runtime in the version that a manifest requests.
+pub(crate) struct NodeRuntime {
+    runtime: &'static dyn Runtime,
+    language: Option<(&'static Language, &'static Installed)>,
+    /// The language instead, if it is in the package.
+    fetched: Option<(&'static Language, &'static FetchableLanguage)>,
+}
+
+impl NodeRuntime {
+    /// Chooses the newest matching version on this node.
+    pub(crate) fn of(spec: &RuntimeSpec) -> Result<Self, Failure> {
+        let plugin = spec.plugin.as_str();
+        let Some(runtime) = runtimes().find(|runtime| runtime.name() == plugin) else {
+            let text =
+                format!("this node does not support the runtime {plugin}: upgrade its agent");
+            return Err(failure(FailureCode::Unsupported, text));
+        };
+        let language = match runtime.versions() {
+            Versions::Own(_) => None,
+            Versions::Installed(language)
+                if spec.version == FETCHED && fetchable(plugin).is_some() =>
+            {
+                let fetched = fetchable(plugin).map(|fetched| (language, fetched));
+                return Ok(Self {
+                    runtime,
+                    language: None,
+                    fetched,
+                });
+            }
+            Versions::Installed(language) => {
+                let installed = INSTALLED.get(plugin).map(Vec::as_slice).unwrap_or_default();
+                let newest = language::newest(installed, &spec.version).ok_or_else(|| {
+                    let text = format!("this node has no version {} of {plugin}", spec.version);
+                    failure(FailureCode::Unsupported, text)
+                })?;
+                Some((language, newest))
+            }
+        };
+        Ok(Self {
+            runtime,
+            language,
+            fetched: None,
+        })
+    }
+
+    /// Puts this version first in the `PATH` of commands. `directory` gets a directory with the runtime's commands.
+    pub(crate) fn add_to(
+        &self,
+        environment: &mut BTreeMap<String, String>,
+        directory: &WorkDirectory,
+        has_sandbox: bool,
+    ) -> Result<(), Failure> {
+        let home = environment.get("HOME").cloned().unwrap_or_default();
+        if let Some((language, fetched)) = self.fetched {
+            if fetched.plugin == PYTHON && !has_sandbox {
+                let text = "a fetched Python needs a sandbox, which this node lacks: install that version there";
+                return Err(failure(FailureCode::Unsupported, text));
+            }
+            let root = format!("{home}/{}/{}", fetched_language::DIRECTORY, fetched.name);
+            let path = environment.entry("PATH".to_owned()).or_default();
+            *path = format!("{home}/{}:{root}/bin:{path}", language.own);
+            if fetched.plugin == NODE {
+                // Native modules need the headers of this version.
+                environment
+                    .entry("npm_config_nodedir".to_owned())
+                    .or_insert(root);
+            }
+        }
+        let Some((language, installed)) = self.language else {
+            return add_usual_names(environment, directory, has_sandbox);
+        };
+        let path = environment.entry("PATH".to_owned()).or_default();
+        *path = language
+            .path(installed, &directory.commands(), path)
+            .map(|path| match has_sandbox {
+                // In a sandbox, the commands have another path.
+                true => path.replacen(&*directory.commands().to_string_lossy(), COMMANDS, 1),
+                false => path,
+            })
+            .map_err(|error| {
+                let text = format!("could not set up the runtime's commands: {error}");
+                failure(FailureCode::Disk, text)
+            })?;
+        // Programs that the application has installed itself take precedence.
+        *path = format!("{home}/{}:{path}", language.own);
+        Ok(())
+    }
+
+    /// The program to execute and its arguments.
+    pub(crate) fn arguments(&self, start: &Start<'_>) -> Result<Vec<String>, Failure> {
+        let program = self.language.map(|(_, installed)| &*installed.program);
+        self.runtime.arguments(start, program)
+    }
+}
+
+/// Adds a command `python` if the machine has only `python3`, because many programs still use the old name. It comes
+/// last in the `PATH`.
+pub(crate) fn add_usual_names(
+    environment: &mut BTreeMap<String, String>,
+    directory: &WorkDirectory,
+    has_sandbox: bool,
+) -> Result<(), Failure> {
+    let path = environment.entry("PATH".to_owned()).or_default();
+    let has = |name| std::env::split_paths(&*path).any(|place| place.join(name).exists());
+    if has("python") || !has("python3") {
+        return Ok(());
+    }
+    let commands = directory.commands();
+    language::write_command(&commands, "python", "python3", "").map_err(|error| {
+        let text = format!("could not set up the command `python`: {error}");
+        failure(FailureCode::Disk, text)
+    })?;
+    let commands = if has_sandbox {
+        COMMANDS.into()
+    } else {
+        commands.to_string_lossy()
+    };
+    path.push_str(&format!(":{commands}"));
+    Ok(())
+}
+
+fn fetchable(plugin: &str) -> Option<&'static FetchableLanguage> {
+    fetched_language::LANGUAGES
+        .iter()
+        .find(|language| language.plugin == plugin)
+}
+
+/// Defines the command that fetches a language, with the package managers of this node's newest Node.js and Python.
+pub(crate) fn fetch_command() -> String {
+    let newest = [NODE, PYTHON]
+        .into_iter()
+        .filter_map(|plugin| language::newest(INSTALLED.get(plugin)?, LATEST));
+    let directories = newest.filter_map(|installed| installed.program.parent()?.to_str());
+    let directories: Vec<String> = directories.map(common::launch::quoted).collect();
+    format!(
+        "PATH={}:$PATH\n{}",
+        directories.join(":"),
+        include_str!("runtimes/fetch.sh")
+    )
+}
+
+/// The programs of all installed versions on this node.
+pub(crate) fn programs() -> impl Iterator<Item = PathBuf> {
+    let installed = INSTALLED.values().flatten();
+    installed.map(|installed| installed.program.clone())
+}
+
+/// The versions that this node offers, by runtime, as manifests can request them. The first call searches the machine.
+#[must_use]
+pub fn offered() -> BTreeMap<PluginName, Vec<String>> {
+    let offered = runtimes().map(|runtime| {
+        let mut versions = match runtime.versions() {
+            Versions::Own(version) => vec![version.to_owned()],
+            Versions::Installed(_) => INSTALLED
+                .get(runtime.name())
+                .map(|installed| language::prefixes(installed))
+                .unwrap_or_default(),
+        };
+        versions.extend(fetchable(runtime.name()).map(|_| FETCHED.to_owned()));
+        let installed = INSTALLED.get(runtime.name());
+        versions
+            .extend(installed.and_then(|installed| server::icu_version(runtime.name(), installed)));
+        if runtime.name() == IMAGE {
+            versions.extend(
+                crate::packages::image::abilities().map(|ability| ability.version().to_owned()),
+            );
+        }
+        let name = PluginName::parse(runtime.name());
+        (name.expect("our own names keep the rule"), versions)
+    });
+    offered
+        .filter(|(_, versions)| !versions.is_empty())
+        .collect()
+}
+
+/// All runtimes of this release, with their version unless it depends on the node.
+pub fn of_this_release() -> impl Iterator<Item = (&'static str, Option<&'static str>)> {
+    runtimes().map(|runtime| match runtime.versions() {
+        Versions::Own(version) => (runtime.name(), Some(version)),
+        Versions::Installed(_) => (runtime.name(), None),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn each_runtime_is_declared_run_and_documented() {
+        let run: BTreeSet<&str> = runtimes().map(|runtime| runtime.name()).collect();
+        let servers = common::manifest::service::servers();
+        let servers: Vec<&str> = servers.map(|server| server.runtime).collect();
+        let declared: BTreeSet<&str> = common::manifest::runtime::names().collect();
+        let schema = common::manifest::schema().to_string();
+        let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/manifest.md");
+        let manual = std::fs::read_to_string(manual).unwrap();
+
+        assert_eq!(run.len(), runtimes().count(), "a name is given twice");
+        let known: BTreeSet<&str> = declared.iter().chain(&servers).copied().collect();
+        assert_eq!(run, known, "heart/src/runtime.rs and common/src/manifest");
+        for name in declared {
+            assert!(schema.contains(&format!("\"{name}\"")), "{name}: no schema");
+            let row = format!("\n| `{name}` |");
+            assert!(
+                manual.contains(&row),
+                "{name}: no row in docs/reference/manifest.md"
+            );
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Managed database servers, in the newest version on the node. Manifests cannot request them.
+
+use std::path::Path;
+
+use common::instance::{Failure, FailureCode};
+
+use super::server::{LOCAL, ServerKind};
+use super::{Runtime, Start, Versions};
+use crate::failure::failure;
+use crate::process::shim::StoredSpecification;
+
+/// The verb of `pm` that runs a server.
+const VERB: &str = "server";
+
+/// True if the run in this directory is a managed server. Blocks.
+#[must_use]
+pub fn is_managed_server(run_directory: &Path) -> bool {
+    StoredSpecification::read(run_directory).is_ok_and(|stored| {
+        matches!(
+            stored.specification.arguments.as_slice(),
+            [_, verb, runtime, ..] if verb == VERB && runtime.starts_with("paasmaker.server.")
+        )
+    })
+}
+
+/// Executes [`server`](super::server).
+impl Runtime for &'static ServerKind {
+    fn name(&self) -> &'static str {
+        self.runtime
+    }
+
+    fn versions(&self) -> Versions {
+        Versions::Installed(&self.programs)
+    }
+
+    fn arguments(&self, start: &Start<'_>, program: Option<&Path>) -> Result<Vec<String>, Failure> {
+        let text = |path: &Path| path.to_string_lossy().into_owned();
+        let program = program.map(text).ok_or_else(|| {
+            let why = format!(
+                "the programs of `{}` on this node are missing: install them again",
+                self.runtime
+            );
+            failure(FailureCode::Unsupported, why)
+        })?;
+        let words = [
+            text(start.pm),
+            VERB.to_owned(),
+            self.runtime.to_owned(),
+            program,
+        ];
+        let mut words = Vec::from(words);
+        words.extend(start.is_local.then(|| LOCAL.to_owned()));
+        Ok(words)
+    }
+}

@@ -1,0 +1,203 @@
+//! `pm server`: creates the data directory of a managed server if necessary, then runs the server.
+//!
+//! ```text
+//! /data/data/lock        held by the server and all its processes: never are there two for the same data
+//! /data/data/<kind>      the data; `<kind>.partial` until it is complete
+//! ```
+//! Each kind of server has a file here, which says how to find and start its programs. The administrator's password
+//! comes in a variable, and is passed on without appearing in arguments or files.
+//!
+//! To read how PostgreSQL changes its major version, read `upgrade`, then `conversion`. For its standby, read
+//! `supervisor`.
+
+mod conversion;
+mod mariadb;
+mod missing;
+mod postgres;
+mod redis;
+mod replay;
+mod supervisor;
+mod upgrade;
+
+use std::env;
+use std::fs::{self, File};
+use std::io::{self, Seek as _, SeekFrom, Write as _};
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode, Stdio};
+
+use common::secret::Secret;
+use host::remove_if_present;
+use rustix::fs::{FlockOperation, MemfdFlags, flock, memfd_create};
+use rustix::io::{FdFlags, fcntl_setfd};
+use serde_json::Value;
+
+use super::Language;
+
+pub(crate) use self::missing::watch_programs;
+pub(crate) use self::postgres::icu_version;
+pub use self::supervisor::force::LeasedPrimary;
+
+/// The argument that makes the server listen only on this machine.
+pub(crate) const LOCAL: &str = "local";
+/// The variable with the administrator's password.
+const PASSWORD: &str = "SERVER_PASSWORD";
+/// The name of the data directory, as in the core.
+const DATA: &str = "data";
+/// A server may cache data in this fraction of the machine's memory, within these bounds. It is small, because each
+/// application may have a server.
+const MEMORY_PART: u64 = 32;
+const MEMORY_MIN_BYTES: u64 = 32 << 20;
+const MEMORY_MAX_BYTES: u64 = 2 << 30;
+
+/// A kind of server.
+#[derive(Debug)]
+pub struct ServerKind {
+    /// The name under which nodes offer it.
+    pub runtime: &'static str,
+    /// How to find its versions.
+    pub programs: Language,
+    /// Runs the server until it is stopped.
+    run: fn(ServerSettings) -> io::Result<()>,
+}
+
+/// All kinds of servers.
+pub(crate) const KINDS: &[&ServerKind] = &[&postgres::POSTGRES, &mariadb::MARIADB, &redis::REDIS];
+
+/// The settings of a server.
+struct ServerSettings {
+    /// The newest version that the node has.
+    program: PathBuf,
+    /// The directory for its data.
+    data: PathBuf,
+    port: u16,
+    /// True if it listens only on this machine.
+    is_local: bool,
+    password: Secret,
+    /// How much memory it may use to cache data, in bytes.
+    memory: u64,
+}
+
+/// Executes the server that the arguments name, or runs a task on its data.
+#[must_use]
+pub fn main() -> ExitCode {
+    if env::args_os().nth(2).is_some_and(|word| word == "replay") {
+        return replay::main();
+    }
+    let why = if env::args_os().nth(2).is_some_and(|word| word == "task") {
+        let words = env::args_os().skip(3);
+        let words: Vec<String> = words.map(|word| word.display().to_string()).collect();
+        match upgrade::run(&words) {
+            Ok(()) => return ExitCode::SUCCESS,
+            Err(error) => error.to_string(),
+        }
+    } else {
+        match start() {
+            Ok(()) => return ExitCode::SUCCESS,
+            Err(error) => format!("could not run the server: {error}"),
+        }
+    };
+    // If stderr is closed, there is still the exit code.
+    writeln!(io::stderr(), "{why}").unwrap_or_default();
+    ExitCode::FAILURE
+}
+
+fn start() -> io::Result<()> {
+    let mut words = env::args_os().skip(2);
+    let usage = || io::Error::other("`pm server` is started by the heart: KIND PROGRAM");
+    let (kind, program) = (
+        words.next().ok_or_else(usage)?,
+        words.next().ok_or_else(usage)?,
+    );
+    let kind = KINDS.iter().find(|known| kind == known.runtime);
+    let kind = kind.ok_or_else(usage)?;
+    let is_local = words.next().is_some_and(|word| word == LOCAL);
+    let port = variable("PORT")?.parse().map_err(io::Error::other)?;
+    let order = ServerSettings::from_environment(program.into(), port, is_local)?;
+    let _lock = lock(&order.data, FlockOperation::NonBlockingLockExclusive)?;
+    (kind.run)(order)
+}
+
+/// Replaces this process with a server.
+fn execute(mut command: Command) -> io::Result<()> {
+    let error = command
+        .env_remove(PASSWORD)
+        .env_remove("PM_SERVICES")
+        .exec();
+    let program = command.get_program().display().to_string();
+    Err(io::Error::new(error.kind(), format!("{program}: {error}")))
+}
+
+/// Takes a lock that this process and all its descendants hold.
+fn lock(data: &Path, operation: FlockOperation) -> io::Result<File> {
+    let lock = File::create(data.join("lock"))?;
+    flock(&lock, operation)
+        .map_err(|_| io::Error::other("another server or an upgrade still uses its data"))?;
+    fcntl_setfd(&lock, FdFlags::empty())?;
+    Ok(lock)
+}
+
+fn variable(name: &str) -> io::Result<String> {
+    env::var(name).map_err(|_| io::Error::other(format!("the variable {name} is not set")))
+}
+
+impl ServerSettings {
+    fn from_environment(program: PathBuf, port: u16, is_local: bool) -> io::Result<Self> {
+        let services: Value = serde_json::from_str(&variable("PM_SERVICES")?)?;
+        let data = services[DATA]["directory"].as_str();
+        let data =
+            data.ok_or_else(|| io::Error::other("PM_SERVICES has no directory for its data"))?;
+        let machine = rustix::system::sysinfo();
+        let total = u64::from(machine.mem_unit) * machine.totalram;
+        Ok(Self {
+            program,
+            data: data.into(),
+            port,
+            is_local,
+            password: Secret::new(variable(PASSWORD)?),
+            memory: (total / MEMORY_PART).clamp(MEMORY_MIN_BYTES, MEMORY_MAX_BYTES),
+        })
+    }
+
+    /// The server's data directory. If it does not exist, `make` creates it under another name, and it is renamed when
+    /// it is complete.
+    fn directory(
+        &self,
+        name: &str,
+        make: impl FnOnce(&Path) -> io::Result<()>,
+    ) -> io::Result<PathBuf> {
+        let place = self.data.join(name);
+        if !place.exists() {
+            let partial = self.data.join(format!("{name}.partial"));
+            remove_if_present(&partial)?;
+            make(&partial)?;
+            fs::rename(&partial, &place)?;
+            File::open(&self.data)?.sync_all()?;
+        }
+        Ok(place)
+    }
+}
+
+/// Standard input with this text, which is never written to a readable file.
+fn input(text: &str) -> io::Result<Stdio> {
+    let mut file = File::from(memfd_create("input", MemfdFlags::CLOEXEC)?);
+    file.write_all(text.as_bytes())?;
+    file.seek(SeekFrom::Start(0))?;
+    Ok(file.into())
+}
+
+/// Runs a program to its end. If it fails, the error contains its output.
+fn run(command: &mut Command) -> io::Result<()> {
+    let name = command.get_program().display().to_string();
+    let ended = command.env_remove(PASSWORD).output();
+    let ended = ended.map_err(|error| io::Error::new(error.kind(), format!("{name}: {error}")))?;
+    if ended.status.success() {
+        return Ok(());
+    }
+    let said = [ended.stdout, ended.stderr].concat();
+    let said = String::from_utf8_lossy(&said).trim().to_owned();
+    Err(io::Error::other(format!(
+        "{name} failed with {}: {said}",
+        ended.status
+    )))
+}

@@ -1,0 +1,62 @@
+//! MariaDB.
+
+use std::io;
+use std::process::Command;
+
+use common::manifest::service::ADMINISTRATOR;
+
+use super::{ServerKind, ServerSettings, input, run};
+use crate::runtimes::Language;
+
+/// Runs in the newest version, which can read the data of older ones.
+pub(super) const MARIADB: ServerKind = ServerKind {
+    runtime: "paasmaker.server.mariadb",
+    programs: Language {
+        program: "mariadbd",
+        // Its directory is often missing in the `PATH`.
+        collections: &["/usr/*/"],
+        ..Language::USUAL
+    },
+    run: |settings| super::execute(command(&settings)?),
+};
+
+fn command(order: &ServerSettings) -> io::Result<Command> {
+    let data = order.directory("mariadb", |data| {
+        let mut init = Command::new("mariadb-install-db");
+        init.args(["--no-defaults", "--skip-test-db"]);
+        // Only the machine's root user could use this account, and no such user exists in the sandbox.
+        init.arg("--auth-root-authentication-method=socket");
+        run(init.arg(format!("--datadir={}", data.display())))
+    })?;
+    // The server runs this at each start, before it accepts connections.
+    let account = format!(
+        "CREATE USER IF NOT EXISTS '{ADMINISTRATOR}'@'%';\n\
+         ALTER USER '{ADMINISTRATOR}'@'%' IDENTIFIED BY '{}';\n\
+         GRANT ALL PRIVILEGES ON *.* TO '{ADMINISTRATOR}'@'%' WITH GRANT OPTION;\n",
+        order.password.reveal()
+    );
+    let mut command = Command::new(&order.program);
+    command.stdin(input(&account)?);
+    command.args([
+        "--no-defaults",
+        "--init-file=/dev/stdin",
+        "--skip-name-resolve",
+    ]);
+    command.args(["--character-set-server=utf8mb4", "--max-connections=200"]);
+    // MariaDB's maximum: large values that were stored in pieces must fit into one packet when a backup is restored.
+    command.arg("--max-allowed-packet=1G");
+    // Only the platform can turn this on, and applications may have events.
+    command.arg("--event-scheduler=ON");
+    command.args([
+        format!("--datadir={}", data.display()),
+        format!("--port={}", order.port),
+        format!(
+            "--bind-address={}",
+            if order.is_local { "127.0.0.1" } else { "*" }
+        ),
+        // Relative to the data directory, because the path of a socket must be short.
+        "--socket=socket".to_owned(),
+        format!("--innodb-buffer-pool-size={}", order.memory),
+    ]);
+    Ok(command)
+}

@@ -1,0 +1,79 @@
+//! Watches whether the programs of this node's managed servers are still installed. A server keeps running without
+//! them, so nothing else would notice before its next start.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::assignment::{AssignedInstance, Assignment, MissingProgram};
+use tokio::sync::watch;
+use tokio::time::MissedTickBehavior;
+
+use super::{KINDS, postgres};
+use crate::cluster::follow::Assignments;
+use crate::machine::directories::Directories;
+use crate::runtimes::Installed;
+
+/// The time between two checks. While nothing is missing, a check only looks at two files per server.
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// The programs that the last search has found, by runtime.
+type KnownPrograms = BTreeMap<&'static str, Vec<Installed>>;
+
+/// Publishes the missing programs until the receiver is dropped.
+pub(crate) fn watch_programs(
+    assignments: Assignments,
+    directories: Directories,
+) -> watch::Receiver<Vec<MissingProgram>> {
+    let (sender, receiver) = watch::channel(Vec::new());
+    tokio::spawn(async move {
+        let mut known = KnownPrograms::new();
+        let mut clock = tokio::time::interval(INTERVAL);
+        clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                () = sender.closed() => return,
+                _ = clock.tick() => {}
+            }
+            let assignment: Option<Arc<Assignment>> = assignments.borrow().clone();
+            let directories = directories.clone();
+            let checked = tokio::task::spawn_blocking(move || {
+                let instances = assignment.iter().flat_map(|one| &one.instances);
+                let missing = instances.filter_map(|one| check(one, &directories, &mut known));
+                let missing: Vec<MissingProgram> = missing.collect();
+                (missing, known)
+            });
+            // This fails only while the process ends.
+            let Ok((missing, found)) = checked.await else {
+                return;
+            };
+            known = found;
+            sender.send_replace(missing);
+        }
+    });
+    receiver
+}
+
+/// The program that an instance lacks, if it is a managed server.
+fn check(
+    instance: &AssignedInstance,
+    directories: &Directories,
+    known: &mut KnownPrograms,
+) -> Option<MissingProgram> {
+    let plugin = instance.runtime.plugin.as_str();
+    let kind = KINDS.iter().find(|kind| kind.runtime == plugin)?;
+    let server = instance.subject.application_id;
+    let data = directories.data(server).join(instance.directories.first()?);
+    // Only PostgreSQL has such a directory, once it has started. The other servers run in any version.
+    let major = postgres::major_of_data(&data.join(postgres::LIVE)).ok();
+    let has_program = |installed: &[Installed]| {
+        let is_usable = |one: &Installed| major.is_none_or(|major| one.version.major() == major);
+        let mut usable = installed.iter().filter(|one| is_usable(one));
+        usable.any(|one| one.program.exists())
+    };
+    let installed = known.entry(kind.runtime).or_default();
+    if !has_program(installed) {
+        *installed = kind.programs.installed();
+    }
+    (!has_program(installed)).then_some(MissingProgram { server, major })
+}

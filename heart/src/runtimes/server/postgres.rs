@@ -1,0 +1,204 @@
+//! PostgreSQL.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write as _};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use common::manifest::service::ADMINISTRATOR;
+use common::replication::ICU_PREFIX;
+use host::{create_private, remove_if_present};
+use rcgen::{CertificateParams, KeyPair};
+use rustix::fs::{Mode, OFlags, open};
+
+use super::{PASSWORD, ServerKind, ServerSettings, input, run};
+use crate::runtimes::{Installed, Language};
+
+/// Runs in the major version that created the data.
+pub(super) const POSTGRES: ServerKind = ServerKind {
+    runtime: "paasmaker.server.postgres",
+    programs: Language {
+        program: "postgres",
+        collections: &[
+            "/usr/lib/postgresql/*/bin",
+            "/usr/*/bin",
+            ".local/share/mise/installs/postgres/*/bin",
+        ],
+        lacks: |program| !program.with_file_name("initdb").exists(),
+        ..Language::USUAL
+    },
+    run: super::supervisor::run,
+};
+
+/// The name of the live data directory.
+pub(super) const LIVE: &str = "postgres";
+/// The file that contains the major version of the data.
+const VERSION: &str = "PG_VERSION";
+/// More than a number and a line break.
+const VERSION_MAX_BYTES: u64 = 16;
+/// Access rules: all users from all addresses, with a password. Only the administrator's account may replicate.
+const ACCESS: &str = "host all all all scram-sha-256\nhost replication all all scram-sha-256\n";
+
+/// Creates the data directory, unless it exists.
+pub(super) fn create_data(order: &ServerSettings) -> io::Result<()> {
+    let created = order.directory(LIVE, |data| {
+        // The agent's list of programs may be older than the last `apt-get`.
+        let newest = newest()?;
+        let mut init = initdb(&newest.program, data, order)?;
+        if has_icu(&newest) {
+            init.args(["--locale-provider=icu", "--icu-locale=und"]);
+        }
+        run(&mut init)
+    });
+    created.map(drop)
+}
+
+/// The command that starts the server on an address, with the settings in a file in addition to ours.
+pub(super) fn command(
+    order: &ServerSettings,
+    address: SocketAddr,
+    file: &Path,
+) -> io::Result<Command> {
+    let data = order.data.join(LIVE);
+    let program = of_version(major_of_data(&data)?)?;
+    // We hold the lock, so no server uses the data: this file was left by a power cut.
+    remove_if_present(&data.join("postmaster.pid"))?;
+    let access = order.data.join("access.conf");
+    fs::write(&access, ACCESS)?;
+    let (memory, cached) = (order.memory >> 20, order.memory >> 18);
+    let encryption = encryption(&program, &order.data)?;
+    let settings = [
+        format!("port={}", address.port()),
+        format!("listen_addresses={}", address.ip()),
+        format!("config_file={}", file.display()),
+        "unix_socket_directories=".to_owned(),
+        format!("hba_file={}", access.display()),
+        format!("shared_buffers={memory}MB"),
+        format!("effective_cache_size={cached}MB"),
+        // During a deployment, two versions have connections.
+        "max_connections=200".to_owned(),
+        // Random access is almost as fast as sequential access on an SSD.
+        "random_page_cost=1.1".to_owned(),
+    ];
+    let mut command = Command::new(program);
+    command
+        .arg("-D")
+        .arg(&data)
+        .env_remove(PASSWORD)
+        .env_remove("PM_SERVICES");
+    for setting in settings.into_iter().chain(encryption) {
+        command.arg("-c").arg(setting);
+    }
+    Ok(command)
+}
+
+/// Settings for clients that require TLS, such as applications from Heroku; none if the program was built without it.
+/// The certificate is self-signed, and clients do not check it.
+fn encryption(program: &Path, place: &Path) -> io::Result<Vec<String>> {
+    if !build_options(program).contains("openssl") {
+        return Ok(Vec::new());
+    }
+    // Created again at each start, because a power cut may have left incomplete files.
+    let (certificate, key) = (place.join("server.crt"), place.join("server.key"));
+    let pair = KeyPair::generate().map_err(io::Error::other)?;
+    let signed = CertificateParams::default().self_signed(&pair);
+    remove_if_present(&key)?;
+    create_private(&key)?.write_all(pair.serialize_pem().as_bytes())?;
+    fs::write(&certificate, signed.map_err(io::Error::other)?.pem())?;
+    Ok(vec![
+        "ssl=on".to_owned(),
+        format!("ssl_cert_file={}", certificate.display()),
+        format!("ssl_key_file={}", key.display()),
+    ])
+}
+
+/// The command that creates a data directory.
+pub(super) fn initdb(program: &Path, data: &Path, order: &ServerSettings) -> io::Result<Command> {
+    let mut init = Command::new(program.with_file_name("initdb"));
+    init.arg("--pgdata").arg(data);
+    init.args(["--username", ADMINISTRATOR, "--encoding=UTF8"]);
+    init.args(["--auth=scram-sha-256", "--pwfile=/dev/stdin"]);
+    init.args(["--data-checksums", "--no-instructions"]);
+    init.stdin(input(order.password.reveal())?);
+    Ok(init)
+}
+
+/// True if a database can sort text alphabetically with ICU, instead of by code point. From version 16 on, builds have
+/// it unless they turn it off.
+fn has_icu(installed: &Installed) -> bool {
+    let options = build_options(&installed.program);
+    match installed.version.major() {
+        ..15 => false,
+        15 => options.contains("--with-icu"),
+        16.. => !options.contains("--without-icu"),
+    }
+}
+
+/// The pseudo-version that names the ICU library of a runtime's newest program, if the runtime is PostgreSQL.
+pub(crate) fn icu_version(runtime: &str, installed: &[Installed]) -> Option<String> {
+    const LIBRARY: &str = "libicuuc.so.";
+    /// The names of a program's libraries are near its beginning.
+    const HEAD_BYTES: u64 = 2 << 20;
+    let newest = installed.last().filter(|_| runtime == POSTGRES.runtime)?;
+    let mut head = Vec::new();
+    File::open(&newest.program)
+        .ok()?
+        .take(HEAD_BYTES)
+        .read_to_end(&mut head)
+        .ok()?;
+    let version = head
+        .split(|byte| *byte == 0)
+        .find_map(|name| name.strip_prefix(LIBRARY.as_bytes()));
+    Some(format!(
+        "{ICU_PREFIX}{}",
+        String::from_utf8_lossy(version.unwrap_or(b"none"))
+    ))
+}
+
+/// The options with which a program was built; empty if they are unknown.
+fn build_options(program: &Path) -> String {
+    let mut config = Command::new(program.with_file_name("pg_config"));
+    let asked = config.arg("--configure").output();
+    String::from_utf8_lossy(&asked.map(|asked| asked.stdout).unwrap_or_default()).into_owned()
+}
+
+/// Removes the incomplete copies that upgrades have left. The caller must hold the lock.
+pub(super) fn remove_partial_copies(place: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(place)? {
+        let name = entry?.file_name().display().to_string();
+        if name.starts_with(&format!("{LIVE}.")) && name.ends_with(".partial") {
+            remove_if_present(&place.join(name))?;
+        }
+    }
+    Ok(())
+}
+
+/// The major version of a data directory. The agent reads it too, so a pipe or a huge file must do no harm.
+pub(super) fn major_of_data(data: &Path) -> io::Result<u32> {
+    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let file = File::from(open(data.join(VERSION), flags, Mode::empty())?);
+    let text = io::read_to_string(file.take(VERSION_MAX_BYTES))?;
+    let invalid = |_| io::Error::other(format!("{VERSION} does not contain a major version"));
+    text.trim().parse().map_err(invalid)
+}
+
+/// The newest version on this machine.
+pub(super) fn newest() -> io::Result<Installed> {
+    let newest = POSTGRES.programs.installed().pop();
+    newest.ok_or_else(|| io::Error::other("PostgreSQL is not installed on its machine"))
+}
+
+/// The program for data of a major version, because newer programs cannot read older data.
+pub(super) fn of_version(major: u32) -> io::Result<PathBuf> {
+    let mut installed = POSTGRES.programs.installed().into_iter().rev();
+    let found = installed.find(|installed| installed.version.major() == major);
+    found.map(|installed| installed.program).ok_or_else(|| {
+        io::Error::new(
+            io::ErrorKind::NotFound,
+            format!(
+                "the data needs PostgreSQL {major}, which is not installed on its machine: run `apt-get install postgresql-{major}` there"
+            ),
+        )
+    })
+}

@@ -1,0 +1,118 @@
+//! Replaces a server's data with a copy of the primary's. The old data stays until the copy is complete.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::PathBuf;
+use std::process::Stdio;
+
+use common::replication::{Lineage, Partner, ServerStage};
+use common::size::ByteSize;
+use host::{free_bytes, sync_directory};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::process::Command;
+
+use super::disk::FREE_MIN_BYTES;
+use super::member::{Member, log, standby_signal};
+use super::process::connection_to;
+use super::standby::blocking;
+use crate::machine::clock::BootTime;
+use crate::runtimes::server::PASSWORD;
+use crate::runtimes::server::postgres::{LIVE, newest, remove_partial_copies};
+
+/// Kills a process group when it is dropped. `pg_basebackup` has a child that would outlive it.
+struct ProcessGroup(Option<Pid>);
+
+impl Drop for ProcessGroup {
+    fn drop(&mut self) {
+        if let Some(group) = self.0 {
+            // This fails if all its processes have ended.
+            kill_process_group(group, Signal::KILL).unwrap_or_default();
+        }
+    }
+}
+
+/// Copies the primary's data, and makes it the data of this standby. PostgreSQL must not be running.
+pub(super) async fn replace_data(
+    member: &Member,
+    primary: Partner,
+    lineage: &Lineage,
+) -> io::Result<()> {
+    let (data, live) = (&member.settings.data, member.live());
+    remove_partial(member).await?;
+    let needed = lineage.bytes.saturating_add(2 * FREE_MIN_BYTES);
+    if free_bytes(data).is_some_and(|free| free < needed) {
+        return Err(io::Error::other(
+            "its machine does not have enough free disk space for a copy",
+        ));
+    }
+    member.set_stage(ServerStage::Copying);
+    log(&format!(
+        "copying {} from the primary on node {}",
+        ByteSize(lineage.bytes),
+        primary.node
+    ));
+    let copy = partial_name(member);
+    // The newest program can copy any older version.
+    let child = Command::new(newest()?.program.with_file_name("pg_basebackup"))
+        .args([
+            "--checkpoint=fast",
+            "--no-manifest",
+            "--no-password",
+            "--dbname",
+            &connection_to(primary),
+            "--pgdata",
+        ])
+        .arg(&copy)
+        .env_remove(PASSWORD)
+        .env("PGPASSWORD", member.settings.password.reveal())
+        .stderr(Stdio::piped())
+        .process_group(0)
+        .spawn()?;
+    let mut group = ProcessGroup(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
+    let ended = child.wait_with_output().await?;
+    if !ended.status.success() {
+        let output = String::from_utf8_lossy(&ended.stderr);
+        return Err(io::Error::other(
+            output
+                .lines()
+                .next()
+                .unwrap_or("pg_basebackup was killed")
+                .to_owned(),
+        ));
+    }
+    group.0 = None;
+    File::create(standby_signal(&copy))?;
+    sync_directory(&copy)?;
+    let flags = if live.exists() {
+        RenameFlags::EXCHANGE
+    } else {
+        RenameFlags::empty()
+    };
+    renameat_with(CWD, &copy, CWD, &live, flags)?;
+    sync_directory(data)?;
+    member.set_stage(ServerStage::Waiting);
+    remove_partial(member).await
+}
+
+/// Deletes the data. It is renamed first, so that no remains are ever taken for complete data.
+pub(super) async fn delete_data(member: &Member) -> io::Result<()> {
+    if member.live().exists() {
+        fs::rename(member.live(), partial_name(member))?;
+        sync_directory(&member.settings.data)?;
+    }
+    remove_partial(member).await
+}
+
+/// A name that no earlier attempt has used, because its removal may still be in progress.
+fn partial_name(member: &Member) -> PathBuf {
+    member
+        .settings
+        .data
+        .join(format!("{LIVE}.copy-{}.partial", BootTime::now().0))
+}
+
+async fn remove_partial(member: &Member) -> io::Result<()> {
+    let data = member.settings.data.clone();
+    blocking(move || remove_partial_copies(&data)).await
+}

@@ -1,0 +1,186 @@
+//! The data of a former primary: finds out whether it can follow its successor, and what only it has.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead as _, BufReader};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use common::replication::Lineage;
+use common::wal_archive::position;
+use host::{remove_if_present, sync_directory};
+
+use super::member::{FORCED, Member, log, standby_signal};
+use super::standby::blocking;
+use crate::runtimes::server::postgres::{LIVE, major_of_data, of_version};
+
+/// The line of the control file that identifies a database and all its copies.
+const SYSTEM: &str = "Database system identifier:";
+/// The most bytes between the start of a checkpoint's record and the next record, with the header of a page.
+const CHECKPOINT_MAX_BYTES: u64 = 200;
+/// The length of a log segment's name, and of the timeline at its beginning.
+const SEGMENT_DIGITS: usize = 24;
+const TIMELINE_DIGITS: usize = 8;
+
+/// The relation of a former primary's data to that of its successor.
+#[derive(Debug, PartialEq, Eq)]
+enum Divergence {
+    /// The successor has continued exactly where this server stopped.
+    None,
+    /// This many commits did not reach the successor.
+    Commits(usize),
+    /// The data is not from a predecessor of that server.
+    Unrelated,
+}
+
+/// Makes the data of a former primary that of a standby. Returns false if it must be replaced instead. Data of a forced
+/// server, or of another database than the primary's, is set aside for good.
+pub(super) async fn rejoin(member: &Member, successor: &Lineage) -> io::Result<bool> {
+    let (data, live) = (&member.settings.data, member.live());
+    let is_foreign = control_field(&live, SYSTEM).is_some_and(|system| system != successor.system);
+    if live.exists() && (is_foreign || member.is_forced()) {
+        let name = format!("{LIVE}.kept-{}", member.role().epoch);
+        fs::rename(&live, data.join(&name))?;
+        log(&format!(
+            "this server has data that the primary may lack: keeping it in `{name}`"
+        ));
+    }
+    remove_if_present(&data.join(FORCED))?;
+    sync_directory(data)?;
+    if !live.exists() || standby_signal(&live).exists() {
+        return Ok(false);
+    }
+    let (path, successor) = (live.clone(), successor.clone());
+    match blocking(move || compare(&path, &successor)).await {
+        Ok(Divergence::None) => {
+            // Nothing advances these on a standby, so they would keep its log forever.
+            for slot in fs::read_dir(live.join("pg_replslot"))? {
+                remove_if_present(&slot?.path())?;
+            }
+            File::create(standby_signal(&live))?;
+            sync_directory(&live)?;
+            log(
+                "the new primary has all commits of this server: dropping 0 unacknowledged commits",
+            );
+            return Ok(true);
+        }
+        Ok(Divergence::Commits(count)) => {
+            log(&format!(
+                "this server was replaced as the primary: dropping {count} unacknowledged commits"
+            ));
+        }
+        Ok(Divergence::Unrelated) => {
+            log("this machine has an outdated copy of the data, which will be replaced");
+        }
+        Err(error) => log(&format!(
+            "could not count the unacknowledged commits that will be dropped: {error}"
+        )),
+    }
+    Ok(false)
+}
+
+/// One of the programs of the data's version.
+fn tool(data: &Path, name: &str) -> io::Result<Command> {
+    let mut command = Command::new(of_version(major_of_data(data)?)?.with_file_name(name));
+    command.env_clear().stderr(Stdio::null());
+    Ok(command)
+}
+
+/// A value from the data's control file; none if that is missing or damaged.
+fn control_field(data: &Path, name: &str) -> Option<String> {
+    let output = tool(data, "pg_controldata")
+        .ok()?
+        .arg(data)
+        .output()
+        .ok()?
+        .stdout;
+    String::from_utf8_lossy(&output)
+        .lines()
+        .find_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()))
+}
+
+fn compare(data: &Path, successor: &Lineage) -> io::Result<Divergence> {
+    let timeline = newest_timeline(data)?;
+    let Some(fork) = end_of_timeline(&successor.history, timeline) else {
+        return Ok(Divergence::Unrelated);
+    };
+    let checkpoint = control_field(data, "Latest checkpoint location:")
+        .as_deref()
+        .and_then(position);
+    let distance = position(fork)
+        .zip(checkpoint)
+        .and_then(|(fork, checkpoint)| fork.checked_sub(checkpoint));
+    let has_handed_over = distance.is_some_and(|bytes| (1..=CHECKPOINT_MAX_BYTES).contains(&bytes));
+    if has_handed_over
+        && control_field(data, "Database cluster state:").as_deref() == Some("shut down")
+    {
+        return Ok(Divergence::None);
+    }
+    let mut dump = tool(data, "pg_waldump")?
+        .args([
+            "--rmgr=Transaction",
+            "--start",
+            fork,
+            "--timeline",
+            &timeline.to_string(),
+            "--path",
+        ])
+        .arg(data.join("pg_wal"))
+        .stdout(Stdio::piped())
+        .spawn()?;
+    let records = dump
+        .stdout
+        .take()
+        .into_iter()
+        .flat_map(|output| BufReader::new(output).lines().map_while(Result::ok));
+    let count = records
+        .filter(|record| record.contains("desc: COMMIT"))
+        .count();
+    // It reports the end of the log as an error.
+    dump.wait()?;
+    Ok(Divergence::Commits(count))
+}
+
+/// The timeline that the data was last written in. Its last checkpoint may be from an earlier one.
+fn newest_timeline(data: &Path) -> io::Result<u32> {
+    let mut newest = 0;
+    for entry in fs::read_dir(data.join("pg_wal"))? {
+        let name = entry?.file_name().display().to_string();
+        let digits = name
+            .get(..TIMELINE_DIGITS)
+            .filter(|_| name.len() == SEGMENT_DIGITS);
+        newest = newest.max(
+            digits
+                .and_then(|digits| u32::from_str_radix(digits, 16).ok())
+                .unwrap_or(0),
+        );
+    }
+    Ok(newest)
+}
+
+/// The position at which a history file says that a timeline was left.
+fn end_of_timeline(history: &str, timeline: u32) -> Option<&str> {
+    history.lines().find_map(|line| {
+        let mut fields = line.split_whitespace();
+        (fields.next()?.parse() == Ok(timeline)).then(|| fields.next())?
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn history_says_where_each_earlier_timeline_ended() {
+        let history = "1\t0/3000148\tno recovery target specified\n\n10\tA/50\tno recovery target specified\n";
+
+        assert_eq!(
+            end_of_timeline(history, 1).and_then(position),
+            Some(0x300_0148)
+        );
+        assert_eq!(
+            end_of_timeline(history, 10).and_then(position),
+            Some(0xA_0000_0050)
+        );
+        assert_eq!(end_of_timeline(history, 11), None);
+    }
+}

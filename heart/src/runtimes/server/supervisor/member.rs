@@ -1,0 +1,230 @@
+//! The state that the parts of a supervisor share: its role, its lease and its status.
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use common::manifest::service::ADMINISTRATOR;
+use common::replication::{ServerDuty, ServerRole, ServerStage, ServerStatus};
+use common::time::Span;
+use host::{error_chain, remove_if_present, sync_directory, write_private};
+use tokio::sync::watch;
+use tokio_postgres::{Client, NoTls};
+
+use crate::machine::clock::BootTime;
+use crate::runtimes::server::ServerSettings;
+use crate::runtimes::server::postgres::{LIVE, major_of_data};
+
+/// The file with the role, next to the data.
+pub(super) const ROLE: &str = "role.json";
+/// The file that makes a primary serve without a lease, until the leader has recorded that it is alone.
+pub(super) const FORCED: &str = "forced";
+/// The end of a lease that does not expire.
+pub(super) const FOREVER: BootTime = BootTime(u64::MAX);
+/// The ports that PostgreSQL may use on its loopback address. They are below those of instances and of outgoing
+/// connections.
+const LOCAL_PORTS: Range<u16> = 14_321..14_400;
+
+/// One server of a database.
+pub(super) struct Member {
+    pub(super) settings: ServerSettings,
+    /// The address of its PostgreSQL.
+    pub(super) local: SocketAddr,
+    /// None while a new standby waits for its first role. Receivers are only notified if the duty changes.
+    pub(super) role: watch::Sender<Option<ServerRole>>,
+    pub(super) access: watch::Sender<Access>,
+    pub(super) condition: watch::Sender<Condition>,
+}
+
+/// The conditions for letting clients through.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Access {
+    pub(super) is_primary: bool,
+    /// True once PostgreSQL accepts writes, and its indexes are usable.
+    pub(super) is_ready: bool,
+    /// The end of the lease.
+    pub(super) until: BootTime,
+}
+
+/// The facts that the status is made of.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Condition {
+    pub(super) stage: ServerStage,
+    /// Why the last attempt to take or carry out the role failed.
+    pub(super) failure: Option<String>,
+    pub(super) disk_trouble: Option<String>,
+    /// The end of the last lease that this server has granted as a standby.
+    pub(super) granted_until: BootTime,
+}
+
+impl Access {
+    pub(super) fn is_open(&self) -> bool {
+        self.is_primary && self.is_ready && BootTime::now() < self.until
+    }
+
+    /// The same server in a new role, in which it has no lease yet.
+    fn in_role(self, role: Option<&ServerRole>) -> Self {
+        let is_primary = role.is_some_and(|role| role.duty.is_primary());
+        let is_single = role.is_some_and(|role| role.duty == ServerDuty::Single);
+        Self {
+            is_primary,
+            is_ready: self.is_ready && is_primary,
+            until: if is_single { FOREVER } else { BootTime(0) },
+        }
+    }
+}
+
+impl Member {
+    /// Reads the stored role. A server that `joins` a primary ignores one from a time when it was the only server.
+    pub(super) fn load(settings: ServerSettings, joins: bool) -> io::Result<Self> {
+        let stored: ServerRole = match fs::read(settings.data.join(ROLE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => ServerRole::default(),
+            text => serde_json::from_slice(&text?)?,
+        };
+        // The last supervisor may have granted a lease a moment ago.
+        let granted_until = end_of_grant(stored.lease);
+        let role = Some(stored).filter(|role| !joins || role.duty != ServerDuty::Single);
+        Ok(Self {
+            local: local_address(settings.port)?,
+            settings,
+            access: watch::Sender::new(Access::default().in_role(role.as_ref())),
+            role: watch::Sender::new(role),
+            condition: watch::Sender::new(Condition {
+                granted_until,
+                ..Condition::default()
+            }),
+        })
+    }
+
+    /// The current role, or the default while there is none.
+    pub(super) fn role(&self) -> ServerRole {
+        self.role.borrow().clone().unwrap_or_default()
+    }
+
+    pub(super) fn duty(&self) -> Option<ServerDuty> {
+        self.role.borrow().as_ref().map(|role| role.duty)
+    }
+
+    /// Stores a role, and then takes it. This blocks, so nothing else happens in between.
+    pub(super) fn take_role(&self, role: ServerRole) -> io::Result<()> {
+        let data = &self.settings.data;
+        write_private(&data.join(ROLE), &serde_json::to_vec(&role)?)?;
+        let ends_force =
+            matches!(role.duty, ServerDuty::Single | ServerDuty::Alone(_)) && self.is_forced();
+        if ends_force {
+            remove_if_present(&data.join(FORCED))?;
+        }
+        sync_directory(data)?;
+        let is_new = ends_force || self.duty() != Some(role.duty);
+        if is_new {
+            self.access
+                .send_modify(|access| *access = access.in_role(Some(&role)));
+            self.set_stage(ServerStage::Starting);
+        }
+        self.role.send_if_modified(|current| {
+            *current = Some(role);
+            is_new
+        });
+        Ok(())
+    }
+
+    pub(super) fn is_forced(&self) -> bool {
+        self.settings.data.join(FORCED).exists()
+    }
+
+    pub(super) fn set_lease(&self, until: BootTime) {
+        self.access.send_modify(|access| access.until = until);
+    }
+
+    /// Records progress, which ends an earlier failure. A copy may still fail in the same way.
+    pub(super) fn set_stage(&self, stage: ServerStage) {
+        self.condition.send_modify(|condition| {
+            condition.stage = stage;
+            condition.failure.take_if(|_| stage != ServerStage::Copying);
+        });
+    }
+
+    /// Records a failure, and logs it unless it is a repetition.
+    pub(super) fn fail(&self, why: String) {
+        if self.condition.borrow().failure.as_ref() != Some(&why) {
+            log(&why);
+            self.condition
+                .send_modify(|condition| condition.failure = Some(why));
+        }
+    }
+
+    pub(super) fn status(&self) -> ServerStatus {
+        let condition = self.condition.borrow().clone();
+        ServerStatus {
+            epoch: self.role().epoch,
+            is_primary: self.access.borrow().is_primary,
+            stage: condition.stage,
+            major: major_of_data(&self.live()).ok(),
+            has_granted_lease: BootTime::now() < condition.granted_until,
+            trouble: condition.disk_trouble.or(condition.failure),
+        }
+    }
+
+    /// PostgreSQL's data directory.
+    pub(super) fn live(&self) -> PathBuf {
+        self.settings.data.join(LIVE)
+    }
+
+    /// Opens a session of the administrator.
+    pub(super) async fn connect(&self) -> Result<Client, tokio_postgres::Error> {
+        let (client, connection) = tokio_postgres::Config::new()
+            .hostaddr(self.local.ip())
+            .port(self.local.port())
+            .user(ADMINISTRATOR)
+            .password(self.settings.password.reveal())
+            .dbname("postgres")
+            .application_name("paasmaker")
+            .connect(NoTls)
+            .await?;
+        // The client's queries report its errors.
+        tokio::spawn(connection);
+        Ok(client)
+    }
+}
+
+/// The time until which a standby that grants a lease now must not take over. The margin is for clocks that run at
+/// different speeds.
+pub(super) fn end_of_grant(lease: Span) -> BootTime {
+    BootTime::now().after(lease).after(Span(lease.0 / 20))
+}
+
+/// The file that makes PostgreSQL start as a standby. A promotion removes it.
+pub(super) fn standby_signal(data: &Path) -> PathBuf {
+    data.join("standby.signal")
+}
+
+/// A free address for PostgreSQL. It is derived from the allocated port, so no other managed server has it.
+fn local_address(port: u16) -> io::Result<SocketAddr> {
+    let [high, low] = port.to_be_bytes();
+    let all: Vec<SocketAddr> = LOCAL_PORTS
+        .map(|port| (Ipv4Addr::new(127, 3, high, low), port).into())
+        .collect();
+    TcpListener::bind(&all[..])?.local_addr()
+}
+
+/// Writes a line to the server's log.
+pub(super) fn log(line: &str) {
+    // There is no other place to report a failure.
+    writeln!(io::stderr(), "paasmaker: {line}").unwrap_or_default();
+}
+
+#[expect(
+    clippy::needless_pass_by_value,
+    reason = "it is the argument of `map_err`"
+)]
+pub(super) fn query_failed(error: tokio_postgres::Error) -> io::Error {
+    io::Error::other(error_chain(&error))
+}
+
+/// Waits between two rounds of a loop.
+pub(super) async fn pause(time: Duration) {
+    tokio::time::sleep_until(tokio::time::Instant::now() + time).await;
+}

@@ -1,0 +1,39 @@
+//! The description of a sandbox's own network, which the shim sets up.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+
+use common::peers::Peer;
+use serde::{Deserialize, Serialize};
+
+/// The own network of a sandbox.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Network {
+    /// The allocated address on the node, and the program's port that it leads to.
+    pub incoming: Option<(SocketAddr, u16)>,
+    /// More ports of the program, which routers can ask for at the allocated address.
+    #[serde(default)]
+    pub tcp_ports: Vec<u16>,
+    /// The names that lead out of it.
+    pub peers: Vec<PeerListener>,
+    /// The file with newer targets of the peers. Only assigned instances have one.
+    pub peers_file: PathBuf,
+    /// The node's name servers on its loopback interface, which get the same addresses inside.
+    pub name_servers: Vec<IpAddr>,
+    /// The node's address.
+    pub node: IpAddr,
+    /// The first and the last port of the node's instances, to which the program must not connect.
+    pub instance_ports: (u16, u16),
+}
+
+/// A name inside of a sandbox's network.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PeerListener {
+    /// Its address in the sandbox's `/etc/hosts`.
+    pub address: Ipv4Addr,
+    /// True if the program listens on the same port. Linux would not let both listen, so the forwarder uses another
+    /// port, and a rule of nftables in this network leads there.
+    pub is_redirected: bool,
+    /// The type or service behind the name.
+    pub peer: Peer,
+}

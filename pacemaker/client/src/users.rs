@@ -1,0 +1,24 @@
+//! Users.
+
+use common::api::users::REMOVE;
+use common::user::PersonName;
+
+use crate::{Client, Error};
+
+impl Client {
+    /// Removes a user, with or without the tokens that the user has created.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn remove_person(
+        &self,
+        person: &PersonName,
+        keeps_tokens: bool,
+        key: &str,
+    ) -> Result<(), Error> {
+        let path = REMOVE.path_to(person);
+        let path = format!("{path}?keep_tokens={keeps_tokens}");
+        let answer = self.transport.change(&REMOVE, &path, &(), Some(key));
+        answer.await.map(drop)
+    }
+}

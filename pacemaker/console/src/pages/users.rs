@@ -1,0 +1,276 @@
+//! The users, their roles and invitations.
+
+use std::sync::Arc;
+
+use axum::Router;
+use common::api::applications::LIST as APPLICATIONS;
+use common::api::users::{
+    GrantedRole, INVITE, InvitePerson, LIST, LoginKind, PersonView, REMOVE, RemovalQuery, RoleView,
+    SET_ROLE, SetRole,
+};
+use common::api::{ApplicationFilter, ApplicationView, NoQuery, workspaces};
+use common::digest::Digest;
+use common::id::{ApplicationId, WorkspaceStub};
+use common::rights::{NoUserRole, UserRole};
+use common::time::Span;
+use common::user::{PersonName, PersonNameError};
+use common::workspace::Workspace;
+use http::StatusCode;
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use super::entry::no_randomness;
+use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::labels::{Tone, state, time};
+use crate::page::{FormResponse, Page, Section, ask, form, go, page};
+use crate::rights::Rights;
+use crate::{Console, session};
+
+/// How long an invitation is valid. The page that shows its link says so too.
+const INVITATION_COUNTS: Span = Span::seconds(7 * 24 * 3600);
+
+pub(super) fn routes() -> Router<Arc<Console>> {
+    Router::new()
+        .route("/people", page(list))
+        .route("/people/invite", form(invite))
+        .route("/people/link", form(new_link))
+        .route("/people/role", form(set_role))
+        .route("/people/remove", form(remove))
+}
+
+async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
+    let filter = ApplicationFilter::default();
+    let (rights, people, workspaces, applications) = tokio::join!(
+        visitor.rights(),
+        visitor.get(&LIST, (), &NoQuery {}),
+        visitor.get(&workspaces::LIST, (), &NoQuery {}),
+        visitor.get(&APPLICATIONS, (), &filter),
+    );
+    let page = Page::new(Section::People, "Users");
+    let people = match people {
+        Ok(people) => people,
+        Err(refusal) if refusal.is_forbidden() || refusal.is_missing() => {
+            return Ok(page.still(html! {
+                h1 { "Users" }
+                p .empty { "Only administrators can see this page." }
+            }));
+        }
+        Err(refusal) => return Err(refusal),
+    };
+    let places = places(&rights?, &workspaces?, &applications?);
+    Ok(page
+        .still(html! { div .head { h1 { "Users" } } })
+        .live("people", html! {
+            @if people.is_empty() { p .empty { "No users yet: only the administrator's token has access. Invite yourself first, then your colleagues." } }
+            @else {
+                table .rows {
+                    thead { tr { th { "Name" } th { "Roles" } th .wide { "Last login" } th { span .unseen { "Actions" } } } }
+                    tbody { @for person in &people { (row(person)) } }
+                }
+            }
+        })
+        .still(html! {
+            h2 { "Invite a user or change a role" }
+            form .fields method="post" action="/people/invite" {
+                label { "Name" input name="name" placeholder="ada@example.com" autocomplete="off" autocapitalize="none" spellcheck="false" required; }
+                label { "Role" select name="role" required {
+                    option value="" selected disabled { "Choose" }
+                    option value="viewer" { "Viewer: read-only access" }
+                    option value="developer" { "Developer: can also deploy, restart and change settings" }
+                    option value="operator" { "Operator: can also delete applications and manage nodes" }
+                    option value="admin" { "Admin: can do everything" }
+                    option value="none" { "None: remove the role" }
+                } }
+                label { "Scope" select name="place" { @for (value, name) in &places { option value=(value) { (name) } } } }
+                div .actions {
+                    button .main { "Invite" }
+                    button formaction="/people/role" { "Change role only" }
+                }
+                p .hint { "Inviting creates a link for you to send. For a user who lost the password or the authenticator app, choose " b { "New link" } " in the list: all roles are kept." }
+            }
+        }))
+}
+
+/// The scopes that the visitor can see: the value in the form, and the label.
+pub(super) fn places(
+    rights: &Rights,
+    workspaces: &[Workspace],
+    applications: &[ApplicationView],
+) -> Vec<(String, String)> {
+    let mut places = Vec::new();
+    if rights.everywhere(UserRole::Viewer) {
+        places.push((String::new(), "Whole cluster".to_owned()));
+    }
+    for workspace in workspaces {
+        let stub = &workspace.stub;
+        if rights.in_workspace(UserRole::Viewer, stub) {
+            places.push((format!("w:{stub}"), format!("Workspace {}", workspace.name)));
+        }
+        let own = applications.iter().filter(|one| one.workspace == *stub);
+        let own = own.filter(|one| !one.name.contains('.'));
+        places.extend(own.map(|one| {
+            (
+                format!("a:{}", one.id),
+                format!("Only {} in {stub}", one.name),
+            )
+        }));
+    }
+    places
+}
+
+fn row(person: &PersonView) -> Markup {
+    html! {
+        tr {
+            th scope="row" {
+                (person.name)
+                @match person.logs_in {
+                    LoginKind::Invited => small { (state(Tone::Busy, "Invited"))
+                        @if let Some(until) = person.invited_until { ", expires " (time(until)) } },
+                    LoginKind::Provider => small { "Signs in with the provider" },
+                    LoginKind::Password => @if person.has_second_factor { small { "Two-factor authentication" } },
+                }
+            }
+            td {
+                @if person.roles.is_empty() { "No roles" }
+                @for role in &person.roles { div { (role_in_words(role)) } }
+            }
+            td .wide { @match person.last_login { Some(at) => (time(at)), None => "–" } }
+            td .actions {
+                form method="post" action="/people/remove" {
+                    (ask(&format!("Remove {}? They lose access immediately.", person.name)))
+                    input type="hidden" name="name" value=(person.name);
+                    button .quiet { "Remove" }
+                }
+                form method="post" action="/people/link" {
+                    input type="hidden" name="name" value=(person.name);
+                    button .quiet { "New link" }
+                }
+            }
+        }
+    }
+}
+
+pub(super) fn role_in_words(role: &RoleView) -> Markup {
+    html! {
+        (role.role)
+        @match (&role.application, &role.workspace) {
+            (Some(application), _) => { " of " (application) }
+            (None, Some(workspace)) => { " in " (workspace) }
+            (None, None) => {}
+        }
+    }
+}
+
+#[derive(Deserialize)]
+struct RoleForm {
+    name: String,
+    role: String,
+    place: String,
+}
+
+/// The error for a value in a form.
+pub(super) fn wrong(title: &str, why: impl Into<String>) -> Refusal {
+    Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, title, why)
+}
+
+impl RoleForm {
+    fn person(&self) -> PageResult<PersonName> {
+        let name = self.name.trim().parse();
+        name.map_err(|error: PersonNameError| {
+            wrong("This is not a valid user name.", error.to_string())
+        })
+    }
+
+    /// The chosen role; none to remove the role in this scope.
+    fn role(&self) -> PageResult<Option<UserRole>> {
+        match self.role.as_str() {
+            "none" => Ok(None),
+            name => name
+                .parse()
+                .map(Some)
+                .map_err(|error: NoUserRole| wrong("This is not a role.", error.to_string())),
+        }
+    }
+}
+
+/// Parses a value from [`places`].
+pub(super) fn scope(place: &str) -> PageResult<(Option<WorkspaceStub>, Option<ApplicationId>)> {
+    let odd = || wrong("This scope does not exist.", "Choose one from the list.");
+    match place.split_once(':') {
+        None if place.is_empty() => Ok((None, None)),
+        Some(("w", stub)) => Ok((Some(WorkspaceStub::parse(stub).map_err(|_| odd())?), None)),
+        Some(("a", id)) => Ok((None, Some(id.parse().map_err(|_| odd())?))),
+        Some(_) | None => Err(odd()),
+    }
+}
+
+async fn invite(visitor: Visitor, (): (), given: RoleForm) -> PageResult<FormResponse> {
+    let name = given.person()?;
+    let (workspace, application) = scope(&given.place)?;
+    let role = given.role()?.ok_or_else(|| {
+        wrong(
+            "An invitation needs a role.",
+            "Choose a role. To remove one, use the button “Change role only”.",
+        )
+    })?;
+    let role = GrantedRole {
+        role,
+        workspace,
+        application,
+    };
+    link(&visitor, name, Some(role)).await
+}
+
+/// Creates a link with which a user can choose a new password.
+async fn new_link(visitor: Visitor, (): (), named: UserForm) -> PageResult<FormResponse> {
+    link(&visitor, named.name, None).await
+}
+
+/// Creates a link for choosing a password.
+async fn link(
+    visitor: &Visitor,
+    name: PersonName,
+    role: Option<GrantedRole>,
+) -> PageResult<FormResponse> {
+    let secret = session::new_secret().map_err(|error| no_randomness(&error))?;
+    let request = InvitePerson {
+        name: name.clone(),
+        hash: Digest::of(secret.reveal().as_bytes()),
+        ttl: INVITATION_COUNTS,
+        role,
+    };
+    visitor.change(&INVITE, (), &request).await?;
+    let link = format!("{}/invitation#{}", visitor.origin(), secret.reveal());
+    let page = Page::new(Section::People, "Link").still(html! {
+        h1 { "Link for " (name) }
+        p { "Send them this link:" }
+        p { code .long data-copy { (link) } }
+        p .hint { "Works once, expires in 7 days, and turns off the user's two-factor authentication when it is used. Copy it now: you will not see it again." }
+        p { a .button href="/people" { "All users" } }
+    });
+    Ok(FormResponse::Show(Box::new(page)))
+}
+
+async fn set_role(visitor: Visitor, (): (), given: RoleForm) -> PageResult<FormResponse> {
+    let (workspace, application) = scope(&given.place)?;
+    let request = SetRole {
+        person: Some(given.person()?),
+        group: None,
+        role: given.role()?,
+        workspace,
+        application,
+    };
+    visitor.change(&SET_ROLE, (), &request).await?;
+    go("/people")
+}
+
+#[derive(Deserialize)]
+struct UserForm {
+    name: PersonName,
+}
+
+async fn remove(visitor: Visitor, (): (), named: UserForm) -> PageResult<FormResponse> {
+    let query = RemovalQuery::default();
+    visitor.remove(&REMOVE, named.name, &query).await?;
+    go("/people")
+}

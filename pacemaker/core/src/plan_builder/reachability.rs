@@ -1,0 +1,389 @@
+//! Finds instances that routers cannot connect to, and decides which of them are replaced.
+//!
+//! A heart reports that a process listens, but only routers know whether requests reach it. Each router reports the
+//! instances to which it cannot connect, and the leader asks the others to check them too
+//! ([`State::questions_to_routers`]). Then the answers are weighed:
+//!
+//! - A router on the instance's own machine connects without the network. So its success proves nothing, but its
+//!   failure proves a lot.
+//! - A router that reaches no other machine, while others reach instances that it does not, is cut off itself. Nothing
+//!   is replaced because of it.
+//! - An instance whose queue of connections is full drops new ones, like a firewall. Its heart reports that, and it
+//!   stays: on another node, it would be just as slow.
+//! - An instance is replaced if more than half of the routers cannot connect to it, and there is a node that most can
+//!   reach, or about which nothing is known. From then on it is worn: it stays until others serve in its place.
+//! - Its node is avoided for a while ([`Sightings::avoided`]). So an instance does not move back and forth between two
+//!   unreachable nodes.
+//!
+//! As long as some router has not reported to this leader, the recorded results stay.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::assignment::RouterReport;
+use common::id::{InstanceId, NodeId};
+use common::instance::InstanceState;
+use common::protocol::ProtocolVersion;
+use common::time::{Span, Timestamp};
+
+use crate::node_reports::{Sighting, Sightings};
+use crate::records::instances::{Exposure, Instance, Unreachable};
+use crate::state::State;
+
+/// A running heart has reported within this time, even on a busy machine. It is shorter than the time that routers
+/// take to report a failure.
+const HEART_SILENCE_MAX: Span = Span::seconds(3);
+/// The number of routers that are listed with an instance. People look at the first ones, and the others add nothing.
+const ROUTERS_NAMED_MAX: usize = 5;
+/// The number of instances that routers are asked to check because another router cannot connect to them. The next
+/// ones follow when these are settled.
+const SUSPECTS_MAX: usize = 64;
+/// The number of other nodes for each such instance that routers are also asked about. One good node is enough.
+const REFUGES_MAX: usize = 4;
+/// How long a node gets new instances only if no other can run them, after most routers could not connect to one
+/// there. This gives a person enough time to find the cause.
+const AVOIDED_FOR: Span = Span::seconds(5 * 60);
+
+/// The weighed reports of routers about their connections to instances.
+#[derive(Debug, Default)]
+pub(crate) struct Reachability<'a> {
+    /// The report of each live router, except those that are cut off.
+    routers: BTreeMap<NodeId, &'a BTreeMap<InstanceId, bool>>,
+    /// Routers that reach no other machine although others do.
+    cut_off: BTreeSet<NodeId>,
+    /// Instances to which some router cannot connect, with those routers.
+    complaints: BTreeMap<InstanceId, BTreeSet<NodeId>>,
+    /// Nodes that get no new instances if others can run them.
+    avoided: BTreeSet<NodeId>,
+    /// Instances that drop connections because they are too slow.
+    overloaded: BTreeSet<InstanceId>,
+    /// True while a live router has not reported to this leader.
+    lacks_some: bool,
+    /// Nodes whose heart alone is silent. Failed connections to them look like a machine that is off or restarting,
+    /// and the cluster's TTL says how long that may last.
+    silent: BTreeSet<NodeId>,
+}
+
+impl<'a> Reachability<'a> {
+    /// Weighs the reports. The result is empty if no router reports a failure, and no recorded one could have ended.
+    pub(crate) fn of(state: &'a State, sightings: &'a Sightings, is_any_known: bool) -> Self {
+        let mut reach = Self::default();
+        if sightings.telling.is_empty() && !is_any_known {
+            return reach;
+        }
+        reach.avoided = sightings.avoided.keys().copied().collect();
+        let hearts = sightings.hearts.values();
+        reach.overloaded = hearts
+            .flat_map(|one| &one.report.overloaded)
+            .copied()
+            .collect();
+        for router in state.live_routers() {
+            let newest = sightings.routers.get(&router.node.id);
+            // A report to an earlier leadership of this pacemaker may be an hour old.
+            match newest.filter(|sighting| sighting.at >= sightings.elected) {
+                None => reach.lacks_some = true,
+                // A router of an earlier protocol version cannot report this.
+                Some(sighting) if sighting.report.protocol < ProtocolVersion::SECOND => {}
+                Some(sighting) => {
+                    let said = &sighting.report.reached;
+                    reach.routers.insert(router.node.id, said);
+                }
+            }
+        }
+        reach.silent = silent_hearts(sightings);
+        let is_cut_off = |router: &NodeId| reach.is_cut_off(state, *router);
+        reach.cut_off = reach.routers.keys().copied().filter(is_cut_off).collect();
+        for router in &reach.cut_off {
+            reach.routers.remove(router);
+        }
+        for (router, said) in &reach.routers {
+            let failed = said.iter().filter(|(_, is_reached)| !**is_reached);
+            for (instance, _) in failed.filter(|(id, _)| !reach.overloaded.contains(id)) {
+                let complaints = reach.complaints.entry(*instance).or_default();
+                complaints.insert(*router);
+            }
+        }
+        reach
+    }
+
+    /// Instances to which some router cannot connect.
+    pub(crate) fn suspects(&self) -> impl Iterator<Item = InstanceId> {
+        self.complaints.keys().copied()
+    }
+
+    /// Routers that reach no other machine although others do.
+    pub(crate) fn cut_off(&self) -> &BTreeSet<NodeId> {
+        &self.cut_off
+    }
+
+    fn is_cut_off(&self, state: &State, router: NodeId) -> bool {
+        let Some(said) = self.routers.get(&router) else {
+            return false;
+        };
+        let node_of = |instance: &InstanceId| state.instances.get(instance).map(|one| one.node);
+        let mut elsewhere = said
+            .iter()
+            .filter(|(instance, _)| !self.overloaded.contains(instance))
+            .filter(|(instance, _)| node_of(instance).is_some_and(|node| node != router));
+        let nodes: BTreeSet<NodeId> = elsewhere
+            .clone()
+            .filter_map(|(instance, _)| node_of(instance))
+            .collect();
+        // With a single other machine, the fault may as well be there.
+        if nodes.len() < 2 || elsewhere.clone().any(|(_, is_reached)| *is_reached) {
+            return false;
+        }
+        elsewhere.any(|(instance, _)| {
+            self.routers.iter().any(|(other, said)| {
+                Some(*other) != node_of(instance) && said.get(instance) == Some(&true)
+            })
+        })
+    }
+
+    /// What routers report about an instance. None if they should not connect to it.
+    pub(crate) fn of_instance(&self, state: &State, instance: &Instance) -> Option<Unreachable> {
+        if state.protocol < ProtocolVersion::SECOND || state.is_asleep(instance) {
+            return None;
+        }
+        // The reason for its removal is still relevant while its last requests finish.
+        let is_leaving = instance.exposure == Exposure::Withdrawn
+            && instance.seen.state == InstanceState::Running;
+        if !is_routed(instance) && !is_leaving {
+            return None;
+        }
+        if self.lacks_some || is_leaving || self.silent.contains(&instance.node) {
+            return instance.seen.unreachable.clone();
+        }
+        let complaints = self.complaints.get(&instance.id)?;
+        let was_replaced = || {
+            let known = instance.seen.unreachable.as_ref();
+            known.is_some_and(|known| known.is_replaced)
+        };
+        Some(Unreachable {
+            from: complaints.iter().take(ROUTERS_NAMED_MAX).copied().collect(),
+            is_replaced: self.is_unreachable(instance)
+                && (was_replaced() || self.has_refuge(state, instance)),
+        })
+    }
+
+    /// True if more than half of the informative routers cannot connect to it.
+    fn is_unreachable(&self, instance: &Instance) -> bool {
+        let complaints = self.complaints.get(&instance.id);
+        let complaints = complaints.map_or(0, BTreeSet::len);
+        let own = self.routers.get(&instance.node);
+        let own_says_nothing = own.is_some_and(|said| said.get(&instance.id) != Some(&false));
+        let voters = self
+            .routers
+            .len()
+            .saturating_sub(usize::from(own_says_nothing));
+        complaints.saturating_mul(2) > voters
+    }
+
+    /// True if at least half of the informative routers can connect to it, and fewer cannot, or if no router is
+    /// informative. A machine with network problems may not even receive the question.
+    fn is_reached(&self, instance: &Instance) -> bool {
+        let others = self.routers.iter().filter(|(id, _)| **id != instance.node);
+        let said: Vec<Option<&bool>> = others.map(|(_, said)| said.get(&instance.id)).collect();
+        let count = |answer: bool| said.iter().filter(|said| **said == Some(&answer)).count();
+        let reaching = count(true);
+        said.is_empty() || (reaching.saturating_mul(2) >= said.len() && reaching > count(false))
+    }
+
+    /// True if a replacement could go to a node that requests reach.
+    fn has_refuge(&self, state: &State, instance: &Instance) -> bool {
+        refuges(state, instance).any(|node| {
+            !self.avoided.contains(&node)
+                && representative(state, node).is_none_or(|neighbour| self.is_reached(neighbour))
+        })
+    }
+}
+
+impl Sightings {
+    /// Keeps a router's newest report.
+    pub fn hear_router(&mut self, node: NodeId, sighting: Sighting<RouterReport>) {
+        self.routers.insert(node, sighting);
+        self.note_router(node);
+    }
+
+    /// Notes whether the newest report of a router contains any connection results.
+    pub fn note_router(&mut self, node: NodeId) {
+        let newest = self.routers.get(&node);
+        if newest.is_some_and(|sighting| !sighting.report.reached.is_empty()) {
+            self.telling.insert(node);
+        } else {
+            self.telling.remove(&node);
+        }
+    }
+
+    /// Remembers the nodes with instances to which most routers cannot connect. Call this before each plan.
+    pub fn remember_unreachable(&mut self, state: &State, now: Timestamp) {
+        if self.telling.is_empty() && self.avoided.is_empty() {
+            return;
+        }
+        let reach = Reachability::of(state, self, false);
+        let troubled: BTreeSet<NodeId> = reach
+            .suspects()
+            .filter_map(|instance| state.instances.get(&instance))
+            .filter(|instance| is_routed(instance) && !reach.silent.contains(&instance.node))
+            .filter(|instance| reach.is_unreachable(instance))
+            .map(|instance| instance.node)
+            .collect();
+        self.avoided
+            .extend(troubled.into_iter().map(|node| (node, now)));
+        self.avoided.retain(|node, at| {
+            let node = state.nodes.get(node);
+            // A node that has registered since then may have another address.
+            now.since(*at) < AVOIDED_FOR && node.is_some_and(|node| node.registered <= *at)
+        });
+    }
+}
+
+impl State {
+    /// The instances that each router should check, because another router cannot connect to them, because they
+    /// show where a replacement could go, or because they replace a moving instance.
+    #[must_use]
+    pub fn questions_to_routers(
+        &self,
+        sightings: &Sightings,
+    ) -> BTreeMap<NodeId, BTreeSet<InstanceId>> {
+        let mut questions = self.questions_about_suspects(sightings);
+        let moving = self
+            .instances
+            .values()
+            .filter(|one| one.is_moving && is_routed(one));
+        for replacement in moving.filter_map(|one| self.replacement_of(one)) {
+            for router in self.live_routers() {
+                questions
+                    .entry(router.node.id)
+                    .or_default()
+                    .insert(replacement.id);
+            }
+        }
+        questions
+    }
+
+    /// The routed instance that is to replace a moving one: the newest of its type.
+    fn replacement_of(&self, moving: &Instance) -> Option<&Instance> {
+        let version = self
+            .applications
+            .get(&moving.application)?
+            .versions
+            .get(&moving.version)?;
+        let newer = self.instances_of(version).filter(|one| one.id > moving.id);
+        newer
+            .filter(|one| one.instance_type == moving.instance_type && is_routed(one))
+            .last()
+    }
+
+    /// True if a moving instance must keep its requests, because too few routers have confirmed that they can connect to
+    /// its replacement. The ports of a new machine may be closed.
+    pub(crate) fn waits_for_replacement(&self, instance: &Instance, sightings: &Sightings) -> bool {
+        let Some(replacement) = instance
+            .is_moving
+            .then(|| self.replacement_of(instance))
+            .flatten()
+        else {
+            return false;
+        };
+        let others = self
+            .live_routers()
+            .filter(|one| one.node.id != replacement.node);
+        let reports = others.map(|router| {
+            sightings
+                .routers
+                .get(&router.node.id)
+                .map(|one| &one.report)
+        });
+        // A router of the first protocol version cannot be asked.
+        let reports = reports
+            .filter(|report| report.is_none_or(|one| one.protocol >= ProtocolVersion::SECOND));
+        let said: Vec<bool> = reports
+            .map(|report| report.is_some_and(|one| one.reached.get(&replacement.id) == Some(&true)))
+            .collect();
+        said.iter()
+            .filter(|is_reached| **is_reached)
+            .count()
+            .saturating_mul(2)
+            < said.len()
+    }
+
+    fn questions_about_suspects(
+        &self,
+        sightings: &Sightings,
+    ) -> BTreeMap<NodeId, BTreeSet<InstanceId>> {
+        if sightings.telling.is_empty() {
+            return BTreeMap::new();
+        }
+        let reach = Reachability::of(self, sightings, false);
+        let is_live =
+            |router: &&NodeId| reach.routers.contains_key(router) || reach.cut_off.contains(router);
+        let said = sightings.telling.iter().filter(is_live);
+        let said = said.filter_map(|router| sightings.routers.get(router));
+        let doubted: BTreeSet<InstanceId> = said
+            .flat_map(|sighting| &sighting.report.reached)
+            .filter(|(_, is_reached)| !**is_reached)
+            .map(|(instance, _)| *instance)
+            .filter(|instance| self.instances.contains_key(instance))
+            .filter(|instance| !reach.overloaded.contains(instance))
+            .take(SUSPECTS_MAX)
+            .collect();
+        let suspects = doubted.iter().filter_map(|id| self.instances.get(id));
+        let refuges = suspects.flat_map(|instance| {
+            refuges(self, instance)
+                .filter(|node| !reach.avoided.contains(node))
+                .filter_map(|node| representative(self, node))
+                .take(REFUGES_MAX)
+        });
+        let asked: BTreeSet<InstanceId> = refuges
+            .map(|instance| instance.id)
+            .chain(doubted.iter().copied())
+            .collect();
+        if doubted.is_empty() {
+            return BTreeMap::new();
+        }
+        let routers = reach.routers.keys().chain(&reach.cut_off);
+        routers.map(|router| (*router, asked.clone())).collect()
+    }
+}
+
+/// Nodes whose heart has not reported for a while although their router has.
+fn silent_hearts(sightings: &Sightings) -> BTreeSet<NodeId> {
+    let newest = sightings.routers.values().map(|sighting| sighting.at).max();
+    let Some(newest) = newest else {
+        return BTreeSet::new();
+    };
+    let hearts = sightings.hearts.iter();
+    hearts
+        .filter(|(_, sighting)| newest.since(sighting.at) > HEART_SILENCE_MAX)
+        .map(|(node, _)| *node)
+        .collect()
+}
+
+/// True for an instance that routers send requests to.
+fn is_routed(instance: &Instance) -> bool {
+    instance.exposure == Exposure::In
+        && instance.seen.state == InstanceState::Running
+        && instance.seen.port.is_some()
+}
+
+/// Nodes that could run a replacement for an instance.
+fn refuges<'a>(state: &'a State, instance: &'a Instance) -> impl Iterator<Item = NodeId> + 'a {
+    let spec = state
+        .applications
+        .get(&instance.application)
+        .and_then(|application| application.versions.get(&instance.version))
+        .and_then(|version| version.instance_type(&instance.instance_type))
+        .filter(|spec| !spec.exclusive);
+    spec.into_iter()
+        .flat_map(|spec| state.feasible_nodes(spec))
+        .map(|node| node.node.id)
+        .filter(|node| *node != instance.node)
+}
+
+/// An instance that shows whether requests reach its node.
+fn representative(state: &State, node: NodeId) -> Option<&Instance> {
+    let instances = &state.nodes.get(&node)?.instances;
+    instances
+        .iter()
+        .filter_map(|instance| state.instances.get(instance))
+        .find(|instance| is_routed(instance) && !instance.is_overloaded())
+}

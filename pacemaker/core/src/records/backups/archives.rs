@@ -1,0 +1,98 @@
+//! The archived write-ahead log of a managed PostgreSQL server.
+
+use common::api::recovery::RecoveryView;
+use common::digest::Digest;
+use common::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::BackupLocation;
+use crate::records::backups::Backup;
+
+/// The archive of one service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Archive {
+    /// Oldest first.
+    pub chains: Vec<Chain>,
+    /// The position at which the newest chain continues. None if it cannot be continued.
+    pub head: Option<LogHead>,
+    /// Why archiving fails.
+    pub failure: Option<String>,
+    /// When the leader last found that the server had deleted log that was not archived.
+    pub gap: Option<Timestamp>,
+    /// The last recovery.
+    pub recovery: Option<RecoveryView>,
+    /// The object that lists the chains, for a cluster that is restored from an older state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub index: Option<BackupLocation>,
+}
+
+/// A base backup and the log that follows it, without a gap.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Chain {
+    /// The major version of PostgreSQL.
+    pub major: u32,
+    /// The name of the application's database and of its owner.
+    pub database: String,
+    /// The base backup, then the log. They have no numbers. With each file, the times up to its `at` can be recovered.
+    pub files: Vec<Backup>,
+    /// The number of recent files that have not been merged yet.
+    pub unmerged: usize,
+}
+
+/// The end of the archived log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogHead {
+    /// The server's system identifier and timeline. Positions of different lineages are unrelated.
+    pub lineage: String,
+    /// The position after the last archived byte.
+    pub position: u64,
+    /// The digest of the last archived bytes. It differs on a server whose disk was reset to an earlier state.
+    pub tail: Digest,
+    /// The number of finished transactions. While this stays the same, the database has not changed.
+    pub transactions: u64,
+}
+
+impl Archive {
+    /// True if nothing was ever recorded.
+    #[must_use]
+    pub fn is_blank(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// All stored files.
+    pub fn files(&self) -> impl Iterator<Item = &Backup> {
+        self.chains.iter().flat_map(|chain| &chain.files)
+    }
+
+    /// The recovery that is in progress.
+    #[must_use]
+    pub fn pending_recovery(&self) -> Option<&RecoveryView> {
+        let recovery = self.recovery.as_ref();
+        recovery.filter(|one| one.backup.is_none() && one.failure.is_none())
+    }
+
+    /// The chain that can recover a time, without the files that are not needed for it.
+    #[must_use]
+    pub fn chain_to(&self, time: Timestamp) -> Option<Chain> {
+        let mut chains = self.chains.iter().rev();
+        let mut chain = chains.find(|chain| chain.since() <= time)?.clone();
+        let last = chain.files.iter().position(|file| time <= file.at)?;
+        chain.files.truncate(last.saturating_add(1));
+        Some(chain)
+    }
+}
+
+impl Chain {
+    /// The earliest time that it can recover.
+    #[must_use]
+    pub fn since(&self) -> Timestamp {
+        self.files.first().map(|file| file.at).unwrap_or_default()
+    }
+
+    /// The latest time that it can recover.
+    #[must_use]
+    pub fn until(&self) -> Timestamp {
+        self.files.last().map(|file| file.at).unwrap_or_default()
+    }
+}

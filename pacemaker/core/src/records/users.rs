@@ -1,0 +1,208 @@
+//! Users, tokens, roles, and the entries of the audit log.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use common::digest::Digest;
+use common::id::{ApplicationId, Generation, TokenId, WorkspaceId, WorkspaceStub};
+use common::rights::UserRole;
+use common::secret::Secret;
+use common::time::Timestamp;
+use common::user::PersonName;
+use serde::{Deserialize, Serialize};
+
+use crate::records::settings::Sealed;
+
+/// The author of changes that the cluster makes by itself.
+pub const PLATFORM: &str = "paasmaker";
+
+/// A part of the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Scope {
+    /// The whole cluster.
+    Cluster,
+    /// A workspace with its applications.
+    Workspace(WorkspaceId),
+    /// One application.
+    Application(ApplicationId),
+}
+
+/// A role and its scope.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Grant {
+    /// The role.
+    pub role: UserRole,
+    /// The scope.
+    pub scope: Scope,
+}
+
+/// Everyone who can log in.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct People {
+    /// By name.
+    pub persons: BTreeMap<PersonName, Person>,
+    /// By the SHA-256 of the secret.
+    pub sessions: BTreeMap<String, Session>,
+    /// SHA-256 of used statements of the provider, and until when each would still be valid.
+    pub said: BTreeMap<Digest, Timestamp>,
+    /// The roles of groups, by the provider's names for them.
+    pub groups: BTreeMap<String, Vec<Grant>>,
+    /// The provider for logins in the browser.
+    pub provider: Option<Provider>,
+    /// The SSH keys of users, by the SHA-256 of the token that their sessions get.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub ssh_keys: BTreeMap<String, SshKey>,
+    /// The number of times that a user or a role was removed. Each ends all sessions at applications.
+    #[serde(default, skip_serializing_if = "common::rules::is_default")]
+    pub revocations: u64,
+}
+
+/// A user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Person {
+    /// The user's own roles, without those of groups.
+    pub grants: Vec<Grant>,
+    /// The groups from the provider at the last login.
+    pub groups: BTreeSet<String>,
+    /// An invitation to choose a password, once.
+    pub invitation: Option<Invitation>,
+    /// The argon2 hash of the password, as a PHC string.
+    pub password: Option<Secret>,
+    /// The second factor for logins with the password.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub second_factor: Option<SecondFactor>,
+    /// The provider's identifier of the user: the issuer and its subject.
+    pub subject: Option<String>,
+    /// When the user was added.
+    pub created: Timestamp,
+    /// Who added the user.
+    pub by: Option<String>,
+    /// The last login.
+    pub last_login: Option<Timestamp>,
+}
+
+/// The key of a user's authenticator app, and its last code that was accepted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecondFactor {
+    /// The key, in Base32.
+    pub key: Sealed,
+    /// The time step of that code. Only codes of later steps are accepted, so each works once.
+    pub step: u64,
+}
+
+/// An administrator's invitation to log in for the first time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Invitation {
+    /// SHA-256 of its secret.
+    pub hash: Digest,
+    /// When it expires.
+    pub expires: Timestamp,
+}
+
+/// An OpenID Connect provider.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Provider {
+    /// Its URL.
+    pub issuer: String,
+    /// The client ID of the cluster there.
+    pub client: String,
+    /// The claim that contains the groups.
+    pub groups_claim: String,
+    /// True if only its administrators can change e-mail addresses there, so that they need not be verified.
+    pub trusts_addresses: bool,
+}
+
+/// The session of a user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Session {
+    /// The log index at which it began.
+    pub id: TokenId,
+    /// The user.
+    pub person: PersonName,
+    /// When it began.
+    pub created: Timestamp,
+    /// When it expires, by the wall clock.
+    pub expires: Timestamp,
+    /// The last recorded use.
+    pub last_used: Option<Timestamp>,
+    /// The address from which the user logged in.
+    pub address: Option<IpAddr>,
+}
+
+/// A public key with which a user runs `pm` over SSH.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SshKey {
+    /// The log index at which it was added.
+    pub id: TokenId,
+    /// The user.
+    pub person: PersonName,
+    /// A name for people.
+    pub name: String,
+    /// The SHA-256 of the public key, as `ssh-keygen -l` prints it.
+    pub fingerprint: String,
+    /// When it was added, by the wall clock. The token depends on it, so a key that is added again gets another one.
+    pub created: Timestamp,
+    /// The last recorded use.
+    pub last_used: Option<Timestamp>,
+}
+
+/// A token for the API.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AccessToken {
+    /// The log index at which it was created.
+    pub id: TokenId,
+    /// Its unique name.
+    pub name: String,
+    /// The role.
+    pub role: UserRole,
+    /// The scope.
+    pub scope: Scope,
+    /// When it was created.
+    pub created: Timestamp,
+    /// Who created it.
+    pub by: Option<String>,
+    /// The user who created it. It never allows more than that user may do, and is revoked when the user is removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<PersonName>,
+    /// When it expires, by the wall clock.
+    pub expires: Option<Timestamp>,
+    /// The last recorded use.
+    pub last_used: Option<Timestamp>,
+}
+
+/// The author of a change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Author {
+    /// The name of the user or the token.
+    pub name: String,
+    /// The address from which the request came.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<IpAddr>,
+}
+
+/// An entry in the audit log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    /// The log index of the change.
+    pub index: Generation,
+    /// When it was made.
+    pub at: Timestamp,
+    /// Who made it.
+    pub by: Author,
+    /// The part of the cluster that it concerns.
+    pub place: Scope,
+    /// The workspace of that part.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub within: Option<WorkspaceId>,
+    /// True if only administrators may see it, because it is about access.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_private: bool,
+    /// The name of its workspace, which may have been deleted since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workspace: Option<WorkspaceStub>,
+    /// The name of its application.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub application: Option<String>,
+    /// What was done, in words.
+    pub text: String,
+}

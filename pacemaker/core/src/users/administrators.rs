@@ -1,0 +1,65 @@
+//! Ensures that someone can always manage roles.
+
+use common::id::TokenId;
+use common::user::PersonName;
+
+use crate::records::cluster::TokenRole;
+use crate::records::outcome::{Rejection, RejectionCode, reject};
+use crate::records::users::Grant;
+use crate::state::State;
+
+/// Someone or something that can create tokens, now and later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Administrator<'a> {
+    /// The bearer of the cluster's first token.
+    First,
+    /// A token that neither expires nor depends on a user.
+    Token(TokenId),
+    /// A user with a password, because the login provider may be unavailable.
+    Person(&'a PersonName),
+}
+
+impl State {
+    fn administrators(&self) -> impl Iterator<Item = Administrator<'_>> {
+        let first = self.has_first_token().then_some(Administrator::First);
+        let tokens = self.tokens.values().filter(|token| {
+            let lasts = token.expires.is_none() && token.owner.is_none();
+            lasts && token.grant() == Grant::ALL
+        });
+        let persons =
+            self.people.persons.iter().filter(|(_, person)| {
+                person.password.is_some() && person.grants.contains(&Grant::ALL)
+            });
+        first
+            .into_iter()
+            .chain(tokens.map(|token| Administrator::Token(token.id)))
+            .chain(persons.map(|(name, _)| Administrator::Person(name)))
+    }
+
+    /// True while the cluster's first token is valid.
+    pub(super) fn has_first_token(&self) -> bool {
+        let mut tokens = self
+            .cluster
+            .iter()
+            .flat_map(|cluster| cluster.tokens.values());
+        tokens.any(|role| *role == TokenRole::Administrator)
+    }
+
+    /// Refuses to remove the last administrator.
+    pub(super) fn check_administrators_without(
+        &self,
+        one: &Administrator<'_>,
+    ) -> Result<(), Rejection> {
+        // Removing someone who is not an administrator changes nothing.
+        if !self.administrators().any(|other| other == *one)
+            || self.administrators().any(|other| other != *one)
+        {
+            return Ok(());
+        }
+        Err(reject(
+            RejectionCode::Busy,
+            "this would remove the last administrator: first create a token with the role `admin` that does not expire, or give \
+             the role to a user with a password",
+        ))
+    }
+}

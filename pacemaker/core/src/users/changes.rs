@@ -1,0 +1,52 @@
+//! The audit log: the last changes that users and programs have requested.
+
+use common::api::changes::{ChangeFilter, ChangeView};
+use common::id::{ApplicationId, WorkspaceId};
+use common::rights::UserRole;
+
+use crate::records::users::{Change, Scope};
+use crate::state::State;
+
+impl Change {
+    /// The role that is required to see it.
+    fn role(&self) -> UserRole {
+        match self.is_private {
+            true => UserRole::Admin,
+            false => UserRole::Viewer,
+        }
+    }
+}
+
+impl State {
+    /// True if a deleted application was in a workspace, as far as that is remembered.
+    pub(crate) fn was_in(&self, application: ApplicationId, workspace: WorkspaceId) -> bool {
+        let mut changes = self.changes.iter().rev();
+        let last = changes.find(|change| change.place == Scope::Application(application));
+        last.is_some_and(|change| change.within == Some(workspace))
+    }
+
+    /// Changes for which `sees` returns true, newest first.
+    pub fn changes(
+        &self,
+        filter: ChangeFilter,
+        limit: usize,
+        sees: impl Fn(&Self, UserRole, Scope) -> bool,
+    ) -> Vec<ChangeView> {
+        let wanted = filter.application.map(Scope::Application);
+        let found = self.changes.iter().rev().filter(|change| {
+            filter.before.is_none_or(|before| change.index < before)
+                && wanted.is_none_or(|wanted| change.place == wanted)
+                && sees(self, change.role(), change.place)
+        });
+        let views = found.take(limit).map(|change| ChangeView {
+            id: change.index,
+            at: change.at,
+            by: change.by.name.clone(),
+            address: change.by.address,
+            workspace: change.workspace.clone(),
+            application: change.application.clone(),
+            text: change.text.clone(),
+        });
+        views.collect()
+    }
+}

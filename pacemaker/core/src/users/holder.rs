@@ -1,0 +1,93 @@
+//! Who presents a secret.
+
+use common::id::TokenId;
+use common::time::Timestamp;
+use common::user::PersonName;
+
+use super::rights::Rights;
+use super::tokens::ADMINISTRATOR;
+use crate::records::cluster::TokenRole;
+use crate::records::users::Grant;
+use crate::state::State;
+
+/// The holder of a valid secret, and what it allows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Holder {
+    /// None for the cluster's first token.
+    pub token: Option<TokenId>,
+    /// The name in the audit log.
+    pub name: String,
+    /// The user who has logged in, or who created the token.
+    pub person: Option<PersonName>,
+    /// True for a user, false for a program.
+    pub is_login: bool,
+    /// What the holder may do.
+    pub rights: Rights,
+    /// When it expires, by the wall clock.
+    pub expires: Option<Timestamp>,
+    /// The last recorded use.
+    pub last_used: Option<Timestamp>,
+}
+
+impl State {
+    /// The holder of the secret with this SHA-256. None if it is unknown or belongs to a node.
+    #[must_use]
+    pub fn holder(&self, hash: &str) -> Option<Holder> {
+        if let Some(token) = self.tokens.get(hash) {
+            let within = match &token.owner {
+                Some(owner) => Some(self.grants_of(self.people.persons.get(owner)?)),
+                None => None,
+            };
+            return Some(Holder {
+                token: Some(token.id),
+                name: token.name.clone(),
+                person: token.owner.clone(),
+                is_login: false,
+                rights: Rights {
+                    grants: vec![token.grant()],
+                    within,
+                },
+                expires: token.expires,
+                last_used: token.last_used,
+            });
+        }
+        if let Some(session) = self.people.sessions.get(hash) {
+            return Some(Holder {
+                expires: Some(session.expires),
+                last_used: session.last_used,
+                ..self.user(&session.person, session.id)?
+            });
+        }
+        if let Some(key) = self.people.ssh_keys.get(hash) {
+            return Some(Holder {
+                last_used: key.last_used,
+                ..self.user(&key.person, key.id)?
+            });
+        }
+        (self.token_role(hash)? == TokenRole::Administrator).then(|| Holder {
+            token: None,
+            name: ADMINISTRATOR.to_owned(),
+            person: None,
+            is_login: false,
+            rights: Rights::of(Grant::ALL),
+            expires: None,
+            last_used: None,
+        })
+    }
+
+    /// A user who has logged in, with all of the user's rights.
+    fn user(&self, name: &PersonName, login: TokenId) -> Option<Holder> {
+        Some(Holder {
+            token: Some(login),
+            name: name.to_string(),
+            person: Some(name.clone()),
+            is_login: true,
+            rights: Rights {
+                grants: self.grants_of(self.people.persons.get(name)?),
+                within: None,
+            },
+            expires: None,
+            last_used: None,
+        })
+    }
+}

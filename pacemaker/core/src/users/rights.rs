@@ -1,0 +1,94 @@
+//! The rights of a user or a token.
+
+use common::rights::UserRole;
+
+use crate::records::users::{Grant, Scope};
+use crate::state::State;
+
+impl Grant {
+    /// Everything.
+    pub const ALL: Self = Self {
+        role: UserRole::Admin,
+        scope: Scope::Cluster,
+    };
+}
+
+/// The rights of a holder: any of the grants is sufficient, but the user who created a token must have the right too.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rights {
+    /// Any of these is sufficient.
+    pub grants: Vec<Grant>,
+    /// The grants of the user who owns the token.
+    pub within: Option<Vec<Grant>>,
+}
+
+impl Rights {
+    /// The rights of one grant.
+    #[must_use]
+    pub fn of(grant: Grant) -> Self {
+        Self {
+            grants: vec![grant],
+            within: None,
+        }
+    }
+
+    /// True if they include the role anywhere.
+    #[must_use]
+    pub fn has_somewhere(&self, role: UserRole) -> bool {
+        self.all(|grants| grants.iter().any(|grant| grant.role >= role))
+    }
+
+    /// True if they allow the holder to see everything in the cluster.
+    #[must_use]
+    pub fn see_everything(&self) -> bool {
+        self.all(|grants| grants.iter().any(|grant| grant.scope == Scope::Cluster))
+    }
+
+    /// True if nothing has been removed since: they still contain all of `before`.
+    #[must_use]
+    pub fn include(&self, before: &Self) -> bool {
+        let has_all = |now: &[Grant], before: &[Grant]| before.iter().all(|one| now.contains(one));
+        has_all(&self.grants, &before.grants)
+            && has_all(
+                self.within.as_deref().unwrap_or_default(),
+                before.within.as_deref().unwrap_or_default(),
+            )
+    }
+
+    fn all(&self, holds: impl Fn(&[Grant]) -> bool) -> bool {
+        holds(&self.grants) && self.within.as_deref().is_none_or(holds)
+    }
+}
+
+impl State {
+    /// True if the rights include the role for this scope.
+    #[must_use]
+    pub fn allows(&self, rights: &Rights, role: UserRole, place: Scope) -> bool {
+        rights.all(|grants| {
+            let mut grants = grants.iter();
+            grants.any(|grant| grant.role >= role && self.covers(grant.scope, place))
+        })
+    }
+
+    /// True while the scope of a role exists.
+    pub(crate) fn has_place(&self, place: Scope) -> bool {
+        match place {
+            Scope::Cluster => true,
+            Scope::Workspace(id) => self.workspaces.contains_key(&id),
+            Scope::Application(id) => self.applications.contains_key(&id),
+        }
+    }
+
+    /// The roles of a user or a token, for the audit log.
+    pub(super) fn grants_in_words(&self, grants: &[Grant]) -> String {
+        let each = grants.iter().map(|grant| {
+            let place = self.scope_in_words(grant.scope);
+            format!("the role `{}`{place}", grant.role)
+        });
+        let all: Vec<String> = each.collect();
+        if all.is_empty() {
+            return "no role".to_owned();
+        }
+        all.join(" and ")
+    }
+}

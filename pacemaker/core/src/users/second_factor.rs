@@ -1,0 +1,79 @@
+//! The second factor of users with a password. The proposer checks codes, because only it can open the key. This
+//! module makes sure that each code works once in the whole cluster.
+
+use common::id::TokenId;
+use common::secret::Secret;
+use common::user::PersonName;
+use serde::{Deserialize, Serialize};
+
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject, stale};
+use crate::records::users::{Person, SecondFactor};
+use crate::state::State;
+use crate::transition::Transition;
+
+pub(super) const SECOND_FACTOR: Feature = Feature::third("two-factor authentication");
+
+/// Sets up or removes the second factor of a user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetSecondFactor {
+    /// The user.
+    pub person: PersonName,
+    /// The hash of the password that the proposer has checked.
+    pub password: Secret,
+    /// The new second factor, with the code that confirmed it. None removes it.
+    pub factor: Option<SecondFactor>,
+    /// The session that requested this. A new second factor ends the user's other sessions.
+    pub session: TokenId,
+}
+
+impl LogCommand for SetSecondFactor {
+    fn needs(&self) -> Option<Feature> {
+        Some(SECOND_FACTOR)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        let what = self.factor.as_ref().map_or("off", |_| "on");
+        Some(AuditNote::access(format!(
+            "turned {what} two-factor authentication for `{}`",
+            self.person
+        )))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let people = &mut change.state.people;
+        let mut sessions = people.sessions.values();
+        if !sessions.any(|one| one.id == self.session && one.person == self.person) {
+            return Err(stale("the session has just ended"));
+        }
+        let person = people.persons.get_mut(&self.person);
+        let person = person.filter(|person| person.password.as_ref() == Some(&self.password));
+        let person = person.ok_or_else(|| stale("the password has just been changed"))?;
+        person.second_factor.clone_from(&self.factor);
+        if self.factor.is_some() {
+            // Both would give access without a code.
+            person.invitation = None;
+            let sessions = &mut people.sessions;
+            sessions.retain(|_, one| one.person != self.person || one.id == self.session);
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl Person {
+    /// Uses up the code of a login with the password, if the user has a second factor.
+    pub(super) fn use_code(&mut self, code: Option<&SecondFactor>) -> Result<(), Rejection> {
+        let Some(factor) = &mut self.second_factor else {
+            return Ok(());
+        };
+        let unused = code.filter(|code| code.key == factor.key && code.step > factor.step);
+        let code = unused.ok_or_else(|| {
+            reject(
+                RejectionCode::LoginRefused,
+                "the code is missing or was already used: log in again with the next one",
+            )
+        })?;
+        factor.step = code.step;
+        Ok(())
+    }
+}

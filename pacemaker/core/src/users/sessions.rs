@@ -1,0 +1,270 @@
+//! Logging in, and the sessions that follow. The proposer checks passwords and statements of the provider. This module
+//! checks that they are still valid when the command is applied.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use common::digest::Digest;
+use common::id::TokenId;
+use common::secret::Secret;
+use common::time::{Span, Timestamp};
+use common::user::PersonName;
+use serde::{Deserialize, Serialize};
+
+use super::second_factor::SECOND_FACTOR;
+use crate::limits::SESSIONS_PER_PERSON_MAX;
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::users::{Person, SecondFactor, Session};
+use crate::state::State;
+use crate::transition::Transition;
+
+/// How long used statements of the provider are remembered, which is longer than pacemakers accept them.
+const SAID_KEPT: Span = Span::seconds(20 * 60);
+/// The number of groups that a refusal lists.
+const GROUPS_NAMED: usize = 5;
+
+/// Logs in a user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogIn {
+    /// The user. For a login with the provider, the name for a new user.
+    pub person: PersonName,
+    /// SHA-256 of the session's secret.
+    pub hash: Digest,
+    /// When the session expires, by the wall clock.
+    pub expires: Timestamp,
+    /// The address from which the user logs in.
+    pub address: Option<IpAddr>,
+    /// What the proposer has checked.
+    pub proof: Proof,
+    /// The key and the time step of the code that the proposer has checked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<SecondFactor>,
+    /// The argon2 hash of a new password. It ends all other sessions of the user.
+    pub password: Option<Secret>,
+}
+
+/// What a user presented to log in.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Proof {
+    /// The password with this hash.
+    Password(Secret),
+    /// The invitation with this SHA-256.
+    Invitation(Digest),
+    /// A signed statement of the provider.
+    Provider(Claims),
+}
+
+/// What a provider states about a user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claims {
+    /// The issuer and its subject.
+    pub subject: String,
+    /// True if the username is an e-mail address that the provider has verified.
+    pub is_verified: bool,
+    /// The groups.
+    pub groups: BTreeSet<String>,
+    /// SHA-256 of the whole statement.
+    pub said: Digest,
+}
+
+impl LogCommand for LogIn {
+    fn needs(&self) -> Option<Feature> {
+        Some(
+            self.code
+                .as_ref()
+                .map_or(Feature::SECOND, |_| SECOND_FACTOR),
+        )
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditNote> {
+        let mut text = format!("set a password for `{}`", self.person);
+        let person = state.people.persons.get(&self.person);
+        if matches!(self.proof, Proof::Invitation(_))
+            && person.is_some_and(|person| person.second_factor.is_some())
+        {
+            text.push_str(" with an invitation, which turned off two-factor authentication");
+        }
+        self.password.is_some().then(|| AuditNote::access(text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (now, index) = (change.now(), change.index());
+        let state = &mut *change.state;
+        let hash = self.hash.as_str();
+        if state.holder(hash).is_some() || state.token_role(hash).is_some() {
+            return Err(refused(
+                "a token already has this secret: create another one",
+            ));
+        }
+        let (name, mut person) = self.who(state, now)?;
+        match &self.proof {
+            Proof::Provider(claims) => {
+                person.groups.clone_from(&claims.groups);
+                person.subject = Some(claims.subject.clone());
+                person.invitation = None;
+                // A known user whose groups lost their roles gets an empty session instead of a refusal, so that the
+                // rights of the user's tokens end too.
+                let is_known = state.people.persons.contains_key(&name);
+                if !is_known && state.grants_of(&person).is_empty() {
+                    return Err(without_roles(&name, &claims.groups));
+                }
+                let said = &mut state.people.said;
+                said.retain(|_, until| now < *until);
+                said.insert(claims.said.clone(), now.after(SAID_KEPT));
+            }
+            Proof::Invitation(_) => {
+                // The provider was not involved, so the groups are unknown.
+                person.groups.clear();
+                // This is the way back for a user who has lost the device.
+                person.second_factor = None;
+                if person.last_login.is_some() {
+                    // An intruder may have added one.
+                    state.people.ssh_keys.retain(|_, key| key.person != name);
+                }
+            }
+            Proof::Password(_) => person.use_code(self.code.as_ref())?,
+        }
+        if let Some(password) = &self.password {
+            person.password = Some(password.clone());
+            person.invitation = None;
+            let sessions = &mut state.people.sessions;
+            sessions.retain(|_, session| session.person != name);
+        }
+        person.last_login = Some(now);
+        state.people.persons.insert(name.clone(), person);
+        state.make_room_for_session(&name, now);
+        let session = Session {
+            id: TokenId(index.0),
+            person: name,
+            created: now,
+            expires: self.expires,
+            last_used: Some(now),
+            address: self.address,
+        };
+        state.people.sessions.insert(hash.to_owned(), session);
+        Ok(Outcome::Done)
+    }
+}
+
+impl LogIn {
+    /// Returns the user if the proof is still valid.
+    fn who(&self, state: &State, now: Timestamp) -> Result<(PersonName, Person), Rejection> {
+        let persons = &state.people.persons;
+        let named = persons.get(&self.person);
+        let found = match &self.proof {
+            Proof::Password(checked) => {
+                named.filter(|person| person.password.as_ref() == Some(checked))
+            }
+            Proof::Invitation(hash) => named.filter(|person| {
+                let invitation = person.invitation.as_ref();
+                person.is_invited(now) && invitation.is_some_and(|one| one.hash == *hash)
+            }),
+            Proof::Provider(claims) => return self.whom_provider_knows(state, claims, now),
+        };
+        let person =
+            found.ok_or_else(|| refused("this login is not valid any more: log in again"))?;
+        Ok((self.person.clone(), person.clone()))
+    }
+
+    fn whom_provider_knows(
+        &self,
+        state: &State,
+        claims: &Claims,
+        now: Timestamp,
+    ) -> Result<(PersonName, Person), Rejection> {
+        let people = &state.people;
+        if people.said.contains_key(&claims.said) {
+            return Err(refused(
+                "this response of the provider has already been used: log in again",
+            ));
+        }
+        let mut persons = people.persons.iter();
+        let is_known = |person: &Person| person.subject.as_ref() == Some(&claims.subject);
+        if let Some((name, person)) = persons.find(|(_, person)| is_known(person)) {
+            return Ok((name.clone(), person.clone()));
+        }
+        match people.persons.get(&self.person) {
+            // Otherwise, someone could take a colleague's name, and get the roles that are meant for the colleague.
+            None if !claims.is_verified && self.person.as_str().contains('@') => {
+                Err(refused(format!(
+                    "the provider has not verified the address `{}`. If only its administrators can change addresses, use `pm user provider … --trust-addresses`",
+                    self.person
+                )))
+            }
+            None => {
+                state.check_new_person(&self.person)?;
+                Ok((self.person.clone(), Person::new(now, None)))
+            }
+            // An invitation to an e-mail address is for its verified owner.
+            Some(person) if claims.is_verified && person.is_invited(now) => {
+                Ok((self.person.clone(), person.clone()))
+            }
+            Some(_) => Err(refused(format!(
+                "`{0}` already exists, and logs in another way: ask an administrator to invite `{0}` again (`pm user invite {0}`), or to remove that user",
+                self.person
+            ))),
+        }
+    }
+}
+
+/// Ends a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogOut {
+    /// The session.
+    pub session: TokenId,
+}
+
+impl LogCommand for LogOut {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::SECOND)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        None
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let sessions = &mut change.state.people.sessions;
+        sessions.retain(|_, session| session.id != self.session);
+        Ok(Outcome::Done)
+    }
+}
+
+fn refused(why: impl Into<String>) -> Rejection {
+    reject(RejectionCode::LoginRefused, why)
+}
+
+fn without_roles(name: &PersonName, groups: &BTreeSet<String>) -> Rejection {
+    let named = groups.iter().take(GROUPS_NAMED);
+    let named: Vec<String> = named.map(|group| format!("`{group}`")).collect();
+    let said = match named.is_empty() {
+        true => "the provider lists no groups".to_owned(),
+        false => format!(
+            "none of the groups that the provider lists has a role ({})",
+            named.join(", ")
+        ),
+    };
+    refused(format!(
+        "`{name}` has no role here, and {said}: ask an administrator for one (`pm user role`)"
+    ))
+}
+
+impl State {
+    /// Removes expired sessions, and if there are still too many, the one that was not used for the longest time.
+    fn make_room_for_session(&mut self, name: &PersonName, now: Timestamp) {
+        let sessions = &mut self.people.sessions;
+        sessions.retain(|_, session| now < session.expires);
+        let own = sessions
+            .iter()
+            .filter(|(_, session)| session.person == *name);
+        let own: Vec<_> = own.collect();
+        if own.len() < SESSIONS_PER_PERSON_MAX {
+            return;
+        }
+        let oldest = own.iter().min_by_key(|(_, session)| session.last_used);
+        if let Some(hash) = oldest.map(|(hash, _)| (*hash).clone()) {
+            sessions.remove(&hash);
+        }
+    }
+}

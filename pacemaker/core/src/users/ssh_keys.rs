@@ -1,0 +1,167 @@
+//! The SSH keys of users, and the databases to which they may forward a port.
+//!
+//! Each key has a token, which pacemakers derive and give to its sessions. The state only has the token's hash, as for
+//! any other. So a session needs no entry in the log, and loses its rights together with its key.
+
+use common::digest::Digest;
+use common::id::{ApplicationName, ServiceName, TokenId, WorkspaceStub};
+use common::rights::UserRole;
+use common::time::Timestamp;
+use common::user::PersonName;
+use common::workspace::DEFAULT_WORKSPACE;
+use serde::{Deserialize, Serialize};
+
+use super::accounts::no_person;
+use super::rights::Rights;
+use crate::limits::SSH_KEYS_PER_PERSON_MAX;
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::users::{Scope, SshKey};
+use crate::state::State;
+use crate::text::check_text;
+use crate::transition::Transition;
+
+const SSH_KEYS: Feature = Feature::third("SSH keys");
+
+/// Adds a key to a user. Adding it again changes nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddSshKey {
+    /// The user.
+    pub person: PersonName,
+    /// A name for people.
+    pub name: String,
+    /// The key's fingerprint.
+    pub fingerprint: String,
+    /// The proposer's wall clock.
+    pub created: Timestamp,
+    /// SHA-256 of the token that its sessions get.
+    pub hash: Digest,
+}
+
+impl LogCommand for AddSshKey {
+    fn needs(&self) -> Option<Feature> {
+        Some(SSH_KEYS)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        let (fingerprint, person) = (&self.fingerprint, &self.person);
+        Some(AuditNote::access(format!(
+            "added the SSH key {fingerprint} to `{person}`"
+        )))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        check_text("a key's comment", &self.name)?;
+        if !change.state.people.persons.contains_key(&self.person) {
+            return Err(no_person(&self.person));
+        }
+        match change.state.ssh_key(&self.fingerprint) {
+            Some(key) if key.person == self.person => return Ok(Outcome::Done),
+            Some(_) => {
+                let why = "another user has this key: create one of your own with `ssh-keygen`";
+                return Err(reject(RejectionCode::Invalid, why));
+            }
+            None => {}
+        }
+        let id = TokenId(change.index().0);
+        let keys = &mut change.state.people.ssh_keys;
+        let own = keys.values().filter(|key| key.person == self.person);
+        if own.count() >= SSH_KEYS_PER_PERSON_MAX {
+            let why = format!(
+                "`{}` has {SSH_KEYS_PER_PERSON_MAX} SSH keys, which is the limit: remove some",
+                self.person
+            );
+            return Err(reject(RejectionCode::LimitExceeded, why));
+        }
+        let key = SshKey {
+            id,
+            person: self.person.clone(),
+            name: self.name.clone(),
+            fingerprint: self.fingerprint.clone(),
+            created: self.created,
+            last_used: None,
+        };
+        keys.insert(self.hash.to_string(), key);
+        Ok(Outcome::Done)
+    }
+}
+
+/// Removes a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveSshKey {
+    /// The key.
+    pub key: TokenId,
+}
+
+impl LogCommand for RemoveSshKey {
+    fn needs(&self) -> Option<Feature> {
+        Some(SSH_KEYS)
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditNote> {
+        let mut keys = state.people.ssh_keys.values();
+        let key = keys.find(|key| key.id == self.key)?;
+        let (fingerprint, person) = (&key.fingerprint, &key.person);
+        Some(AuditNote::access(format!(
+            "removed the SSH key {fingerprint} of `{person}`"
+        )))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let keys = &mut change.state.people.ssh_keys;
+        keys.retain(|_, key| key.id != self.key);
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// The key with this fingerprint.
+    #[must_use]
+    pub fn ssh_key(&self, fingerprint: &str) -> Option<&SshKey> {
+        let mut keys = self.people.ssh_keys.values();
+        keys.find(|key| key.fingerprint == fingerprint)
+    }
+
+    /// The service that `ssh -L` names as `SERVICE.APP` or `SERVICE.APP.WORKSPACE`, among those that a user may open.
+    /// If several workspaces have it, the short form means the default workspace.
+    #[must_use]
+    pub fn forwarded_service(
+        &self,
+        host: &str,
+        rights: &Rights,
+    ) -> Option<(&WorkspaceStub, &ApplicationName, &ServiceName)> {
+        let mut found = Vec::new();
+        for application in self.applications.values() {
+            let place = Scope::Application(application.id);
+            if !self.allows(rights, UserRole::Developer, place) {
+                continue;
+            }
+            let stub = &self.workspaces.get(&application.workspace)?.stub;
+            for service in &application.services {
+                let short = format!("{}.{}", service.name, application.name);
+                let names = [format!("{short}.{stub}"), short];
+                if names.iter().any(|name| name.eq_ignore_ascii_case(host)) {
+                    found.push((stub, &application.name, &service.name));
+                }
+            }
+        }
+        if found.len() > 1 {
+            found.retain(|(stub, ..)| stub.as_str() == DEFAULT_WORKSPACE);
+        }
+        found.pop()
+    }
+
+    /// The workspace of a user's SSH sessions: the only one that the user has a role in, or else the default one.
+    #[must_use]
+    pub fn session_workspace(&self, rights: &Rights) -> Option<WorkspaceStub> {
+        let grants = rights.grants.iter();
+        let mut own = grants.map(|grant| self.place_in_words(grant.scope).0);
+        let first = own.next().flatten();
+        let only = first.filter(|first| own.all(|other| other.as_ref() == Some(first)));
+        only.or_else(|| {
+            let all = self.workspaces.values().map(|workspace| &workspace.stub);
+            all.min_by_key(|stub| stub.as_str() != DEFAULT_WORKSPACE)
+                .cloned()
+        })
+    }
+}

@@ -1,0 +1,264 @@
+//! Tokens of users and programs. The state only has the hash of each secret.
+
+use common::digest::Digest;
+use common::id::TokenId;
+use common::rights::UserRole;
+use common::time::Timestamp;
+use common::user::PersonName;
+use serde::{Deserialize, Serialize};
+
+use super::administrators::Administrator;
+use crate::limits::{TOKENS_MAX, TOKENS_PER_PERSON_MAX};
+use crate::log_command::{AuditNote, Feature, LogCommand};
+use crate::records::cluster::TokenRole;
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, reject};
+use crate::records::users::{AccessToken, Grant, Scope};
+use crate::state::State;
+use crate::text::check_text;
+use crate::transition::Transition;
+
+/// The ID that stands for the cluster's first tokens.
+const FIRST: TokenId = TokenId(0);
+
+/// The name of their bearer.
+pub const ADMINISTRATOR: &str = "administrator";
+
+impl AccessToken {
+    pub(super) fn grant(&self) -> Grant {
+        Grant {
+            role: self.role,
+            scope: self.scope,
+        }
+    }
+}
+
+/// Creates a token: an administrator for anything, or a user for a program.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreateToken {
+    /// The name of the token.
+    pub name: String,
+    /// SHA-256 of the secret.
+    pub hash: Digest,
+    /// The role.
+    pub role: UserRole,
+    /// The scope.
+    pub scope: Scope,
+    /// When it expires, by the wall clock.
+    pub expires: Option<Timestamp>,
+    /// The user who creates it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<PersonName>,
+}
+
+impl LogCommand for CreateToken {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::SECOND)
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditNote> {
+        Some(AuditNote::access(format!(
+            "created the token `{}` with the role `{}`{}",
+            self.name,
+            self.role,
+            state.scope_in_words(self.scope)
+        )))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        check_text("a token's name", &self.name)?;
+        if self.name == ADMINISTRATOR || self.name.starts_with("node ") {
+            return Err(reject(
+                RejectionCode::Invalid,
+                format!("the name `{}` is reserved: choose another one", self.name),
+            ));
+        }
+        let hash = self.hash.as_str();
+        if change.state.holder(hash).is_some() || change.state.token_role(hash).is_some() {
+            return Err(reject(
+                RejectionCode::Invalid,
+                "a token already has this secret: use another secret",
+            ));
+        }
+        if change
+            .state
+            .tokens
+            .values()
+            .any(|token| token.name == self.name)
+        {
+            return Err(reject(
+                RejectionCode::Invalid,
+                format!(
+                    "a token is already called `{}`: revoke it first, or choose another name",
+                    self.name
+                ),
+            ));
+        }
+        let named: Result<PersonName, _> = self.name.parse();
+        if named.is_ok_and(|name| change.state.people.persons.contains_key(&name)) {
+            return Err(reject(
+                RejectionCode::Invalid,
+                format!(
+                    "a user is already called `{}`, so the audit log would be ambiguous: choose another name",
+                    self.name
+                ),
+            ));
+        }
+        if let Some(owner) = &self.owner {
+            check_own(change.state, owner, &self.name)?;
+        }
+        if change.state.tokens.len() >= TOKENS_MAX {
+            return Err(reject(
+                RejectionCode::LimitExceeded,
+                format!("the cluster has {TOKENS_MAX} tokens, which is the limit: revoke some"),
+            ));
+        }
+        let token = AccessToken {
+            id: TokenId(change.index().0),
+            name: self.name.clone(),
+            role: self.role,
+            scope: self.scope,
+            created: change.now(),
+            by: change.by.clone(),
+            owner: self.owner.clone(),
+            expires: self.expires,
+            last_used: None,
+        };
+        change.state.tokens.insert(hash.to_owned(), token);
+        Ok(Outcome::Done)
+    }
+}
+
+/// Checks the name and number of a user's own tokens.
+fn check_own(state: &State, owner: &PersonName, name: &str) -> Result<(), Rejection> {
+    if !state.people.persons.contains_key(owner) {
+        return Err(reject(
+            RejectionCode::PersonNotFound,
+            format!("the user `{owner}` has just been removed"),
+        ));
+    }
+    if name.contains('@') {
+        return Err(reject(
+            RejectionCode::Invalid,
+            "a token's name cannot contain `@`, because it would look like a user",
+        ));
+    }
+    let tokens = state.tokens.values();
+    let count = tokens
+        .filter(|token| token.owner.as_ref() == Some(owner))
+        .count();
+    if count >= TOKENS_PER_PERSON_MAX {
+        return Err(reject(
+            RejectionCode::LimitExceeded,
+            format!(
+                "`{owner}` has {TOKENS_PER_PERSON_MAX} tokens, which is the limit: revoke some"
+            ),
+        ));
+    }
+    Ok(())
+}
+
+/// Revokes a token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RevokeToken {
+    /// The token.
+    pub token: TokenId,
+}
+
+impl LogCommand for RevokeToken {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::SECOND)
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditNote> {
+        let mut tokens = state.tokens.values();
+        let token = tokens.find(|token| token.id == self.token);
+        let (name, grant) = token.map_or((ADMINISTRATOR, Grant::ALL), |token| {
+            (token.name.as_str(), token.grant())
+        });
+        let had = state.grants_in_words(&[grant]);
+        Some(AuditNote::access(format!(
+            "revoked the token `{name}`, which had {had}"
+        )))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let state = &mut *change.state;
+        let is_there = match self.token {
+            FIRST => state.has_first_token(),
+            id => state.tokens.values().any(|token| token.id == id),
+        };
+        if !is_there {
+            return Err(reject(
+                RejectionCode::TokenNotFound,
+                format!(
+                    "there is no token {}: `pm user token list` lists them",
+                    self.token
+                ),
+            ));
+        }
+        state.check_administrators_without(&match self.token {
+            FIRST => Administrator::First,
+            id => Administrator::Token(id),
+        })?;
+        state.tokens.retain(|_, token| token.id != self.token);
+        if self.token == FIRST
+            && let Some(cluster) = &mut state.cluster
+        {
+            cluster
+                .tokens
+                .retain(|_, role| *role != TokenRole::Administrator);
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+/// Records the use of a token. This happens from time to time, to show which tokens are unused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteTokenUse {
+    /// The token.
+    pub token: TokenId,
+}
+
+impl LogCommand for NoteTokenUse {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::SECOND)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditNote> {
+        None
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let now = change.now();
+        let mut tokens = change.state.tokens.values_mut();
+        if let Some(token) = tokens.find(|token| token.id == self.token) {
+            token.last_used = Some(now);
+            return Ok(Outcome::Done);
+        }
+        let mut sessions = change.state.people.sessions.values_mut();
+        if let Some(session) = sessions.find(|session| session.id == self.token) {
+            session.last_used = Some(now);
+        }
+        let mut keys = change.state.people.ssh_keys.values_mut();
+        if let Some(key) = keys.find(|key| key.id == self.token) {
+            key.last_used = Some(now);
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// The token of a user or a program, by the SHA-256 of its secret.
+    #[must_use]
+    pub fn access_token(&self, hash: &str) -> Option<&AccessToken> {
+        self.tokens.get(hash)
+    }
+
+    /// All tokens, and whether the cluster's first token is still valid.
+    #[must_use]
+    pub fn access_tokens(&self) -> (Vec<AccessToken>, bool) {
+        let mut tokens: Vec<AccessToken> = self.tokens.values().cloned().collect();
+        tokens.sort_by_key(|token| token.id);
+        (tokens, self.has_first_token())
+    }
+}

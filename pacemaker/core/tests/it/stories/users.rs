@@ -1,0 +1,445 @@
+//! Who may do what, and who did it.
+
+use std::collections::BTreeSet;
+
+use common::api::changes::ChangeFilter;
+use common::digest::Digest;
+use common::id::TokenId;
+use common::rights::UserRole;
+use common::secret::Secret;
+use common::time::{Span, Timestamp};
+use common::workspace::WorkspaceLimits;
+use pacemaker_core::command::{
+    ChangeSettings, Command, CreateToken, DeleteApplication, InvitePerson, LimitWorkspace, LogIn,
+    RejectionCode, RemovePerson, RevokeToken, Scale, SetRole, SetSecondFactor,
+};
+use pacemaker_core::users::{Claims, Grantee, Proof};
+
+use crate::generators::{instance_type, version_spec};
+use crate::world::World;
+use pacemaker_core::records::settings::{Sealed, Value};
+use pacemaker_core::records::users::{Author, Grant, Scope, SecondFactor};
+
+fn token(name: &str, role: UserRole, scope: Scope) -> Command {
+    Command::CreateToken(CreateToken {
+        name: name.to_owned(),
+        hash: Digest::of(name.as_bytes()),
+        role,
+        scope,
+        expires: None,
+        owner: None,
+    })
+}
+
+fn by(name: &str, key: &str, command: Command) -> Command {
+    let author = Author {
+        name: name.to_owned(),
+        address: None,
+    };
+    command.with_key(key).with_author(Some(author))
+}
+
+#[test]
+fn somebody_is_always_left_who_may_make_tokens() {
+    let mut world = World::new(1, 1);
+    let revoke = |token| Command::RevokeToken(RevokeToken { token });
+    for name in ["laura", "omar"] {
+        let made = token(name, UserRole::Admin, Scope::Cluster);
+        world.apply(&made).unwrap();
+    }
+    let (tokens, _) = world.state.access_tokens();
+
+    world.apply(&revoke(tokens[1].id)).unwrap();
+    let refused = world.apply(&revoke(tokens[0].id)).unwrap_err();
+
+    assert_eq!(refused.code, RejectionCode::Busy);
+    let refused = world.apply(&revoke(TokenId(0))).unwrap_err();
+    assert_eq!(refused.code, RejectionCode::TokenNotFound);
+    for name in ["administrator", "node 1", "laura"] {
+        let refused = world.apply(&token(name, UserRole::Viewer, Scope::Cluster));
+        assert_eq!(refused.unwrap_err().code, RejectionCode::Invalid, "{name}");
+    }
+}
+
+#[test]
+fn what_was_done_to_an_application_is_known_to_its_workspace_after_its_end() {
+    let mut world = World::new(1, 1);
+    let target = world.deploy_well(&version_spec("hello", vec![instance_type("web", 1)]));
+    let application = target.application;
+    let workspace = Scope::Workspace(world.state.applications()[&application].workspace);
+    let scale = Command::Scale(Scale {
+        application,
+        quantities: [(instance_type("web", 1).name, 3)].into(),
+    });
+    world.apply(&by("laura", "1", scale.clone())).unwrap();
+    // Repeated, it is done once, and told once.
+    world.apply(&by("laura", "1", scale)).unwrap();
+    let delete = Command::DeleteApplication(DeleteApplication { application });
+    world.apply(&by("omar", "2", delete)).unwrap();
+    world.eventually("it is gone", 60_000, |world| {
+        !world.state.applications().contains_key(&application)
+    });
+    world
+        .apply(&by(
+            "laura",
+            "3",
+            token("ina", UserRole::Viewer, Scope::Cluster),
+        ))
+        .unwrap();
+
+    let told = |role: UserRole, scope: Scope| {
+        let sees = |state: &pacemaker_core::State, needed, place| {
+            role >= needed && state.covers(scope, place)
+        };
+        let changes = world.state.changes(ChangeFilter::default(), 10, sees);
+        let lines = changes.into_iter().map(|change| {
+            let name = change.application.unwrap_or_default();
+            format!("{} {} {name}", change.by, change.text)
+        });
+        lines.collect::<Vec<String>>()
+    };
+    let both = [
+        "omar deleted; release 1 was current hello",
+        "laura scaled `web` from 1 to 3 hello",
+    ];
+    assert_eq!(told(UserRole::Viewer, workspace), both);
+    assert_eq!(told(UserRole::Operator, Scope::Cluster), both);
+    assert_eq!(told(UserRole::Admin, Scope::Cluster).len(), 3);
+}
+
+#[test]
+fn change_that_creates_an_application_names_it() {
+    let mut world = World::new(2, 1);
+    let value = Some(Value::Plain("1".to_owned()));
+    let set = Command::ChangeSettings(ChangeSettings {
+        workspace: "default".parse().unwrap(),
+        application: "shpo".parse().unwrap(),
+        changes: vec![(None, [("KEY".parse().unwrap(), value)].into())],
+    });
+
+    world.apply(&by("laura", "1", set)).unwrap();
+
+    let application = *world.state.applications().keys().next().unwrap();
+    let filter = ChangeFilter {
+        application: Some(application),
+        ..ChangeFilter::default()
+    };
+    let changes = world.state.changes(filter, 10, |_, _, _| true);
+    let names = changes.iter().map(|change| change.application.as_deref());
+    assert_eq!(names.collect::<Vec<_>>(), [Some("shpo")]);
+}
+
+fn log_in(person: &str, secret: &str, proof: Proof, password: Option<&str>) -> Command {
+    Command::LogIn(LogIn {
+        person: person.parse().unwrap(),
+        hash: Digest::of(secret.as_bytes()),
+        expires: Timestamp(u64::MAX),
+        address: None,
+        proof,
+        code: None,
+        password: password.map(|hash| Secret::new(hash.to_owned())),
+    })
+}
+
+fn invite(person: &str, grant: Option<Grant>) -> Command {
+    Command::InvitePerson(InvitePerson {
+        person: person.parse().unwrap(),
+        hash: Digest::of(person.as_bytes()),
+        ttl: Span::seconds(60),
+        grant,
+    })
+}
+
+fn invited(person: &str) -> Proof {
+    Proof::Invitation(Digest::of(person.as_bytes()))
+}
+
+fn password(hash: &str) -> Proof {
+    Proof::Password(Secret::new(hash.to_owned()))
+}
+
+#[test]
+fn person_who_leaves_takes_all_logins_and_tokens_along() {
+    let mut world = World::new(1, 1);
+    let developer = Grant {
+        role: UserRole::Developer,
+        scope: Scope::Cluster,
+    };
+    world.apply(&invite("ada", Some(developer))).unwrap();
+    let chosen = log_in("ada", "one", invited("ada"), Some("hash"));
+    world.apply(&chosen).unwrap();
+    let again = log_in("ada", "two", invited("ada"), Some("other hash"));
+    assert_eq!(
+        world.apply(&again).unwrap_err().code,
+        RejectionCode::LoginRefused
+    );
+    world
+        .apply(&log_in("ada", "two", password("hash"), None))
+        .unwrap();
+    let Command::CreateToken(mut own) = token("ci", UserRole::Admin, Scope::Cluster) else {
+        panic!("it makes a token");
+    };
+    own.owner = Some("ada".parse().unwrap());
+    world.apply(&Command::CreateToken(own)).unwrap();
+
+    // A token allows no more than who made it, now and later.
+    let ci = Digest::of(b"ci");
+    let allows = |world: &World, role| {
+        let rights = world.state.holder(ci.as_str()).unwrap().rights;
+        world.state.allows(&rights, role, Scope::Cluster)
+    };
+    assert!(allows(&world, UserRole::Developer) && !allows(&world, UserRole::Operator));
+    let less = Command::SetRole(SetRole {
+        of: Grantee::Person("ada".parse().unwrap()),
+        role: Some(UserRole::Viewer),
+        scope: Scope::Cluster,
+    });
+    world.apply(&less).unwrap();
+    assert!(allows(&world, UserRole::Viewer) && !allows(&world, UserRole::Developer));
+
+    let remove = Command::RemovePerson(RemovePerson {
+        person: "ada".parse().unwrap(),
+        keeps_tokens: false,
+    });
+    world.apply(&remove).unwrap();
+    for secret in ["one", "two", "ci"] {
+        let hash = Digest::of(secret.as_bytes());
+        assert_eq!(world.state.holder(hash.as_str()), None, "{secret}");
+    }
+}
+
+fn code(key: &str, step: u64) -> SecondFactor {
+    let key = Sealed(key.to_owned());
+    SecondFactor { key, step }
+}
+
+/// A cluster in which `ada` has set up a second factor with the code of step 10, in the session `one`.
+fn with_second_factor() -> World {
+    let mut world = World::new(1, 1);
+    world.apply(&invite("ada", None)).unwrap();
+    let first = log_in("ada", "one", invited("ada"), Some("hash"));
+    world.apply(&first).unwrap();
+    let second = log_in("ada", "two", password("hash"), None);
+    world.apply(&second).unwrap();
+    world.apply(&invite("ada", None)).unwrap();
+    let holder = world.state.holder(Digest::of(b"one").as_str()).unwrap();
+    let set = Command::SetSecondFactor(SetSecondFactor {
+        person: "ada".parse().unwrap(),
+        password: Secret::new("hash".to_owned()),
+        factor: Some(code("key", 10)),
+        session: holder.token.unwrap(),
+    });
+    world.apply(&set).unwrap();
+    world
+}
+
+#[test]
+fn each_code_of_a_second_factor_works_once() {
+    let mut world = with_second_factor();
+
+    for (secret, code, is_accepted) in [
+        ("none", None, false),
+        ("of the setup", Some(code("key", 10)), false),
+        ("of an earlier key", Some(code("old", 11)), false),
+        ("next", Some(code("key", 12)), true),
+        ("again", Some(code("key", 12)), false),
+        ("earlier", Some(code("key", 11)), false),
+    ] {
+        let Command::LogIn(plain) = log_in("ada", secret, password("hash"), None) else {
+            panic!("it logs in");
+        };
+        let outcome = world.apply(&Command::LogIn(LogIn { code, ..plain }));
+        assert_eq!(outcome.is_ok(), is_accepted, "{secret}");
+    }
+}
+
+#[test]
+fn second_factor_ends_earlier_access_and_only_a_new_invitation_removes_it() {
+    let mut world = with_second_factor();
+    let accept = log_in("ada", "three", invited("ada"), Some("new hash"));
+
+    let counts = |secret: &[u8]| world.state.holder(Digest::of(secret).as_str()).is_some();
+    assert!(counts(b"one") && !counts(b"two"));
+    assert!(world.apply(&accept).is_err());
+
+    world.apply(&invite("ada", None)).unwrap();
+    world.apply(&accept).unwrap();
+    let without_code = log_in("ada", "four", password("new hash"), None);
+    world.apply(&without_code).unwrap();
+}
+
+#[test]
+fn another_password_ends_what_was_logged_in() {
+    let mut world = World::new(1, 1);
+    world.apply(&invite("ada", None)).unwrap();
+    let first = log_in("ada", "one", invited("ada"), Some("hash"));
+    world.apply(&first).unwrap();
+
+    let second = log_in("ada", "two", password("hash"), Some("new hash"));
+    world.apply(&second).unwrap();
+
+    let counts = |secret: &[u8]| world.state.holder(Digest::of(secret).as_str()).is_some();
+    assert!(!counts(b"one") && counts(b"two"));
+    let old = log_in("ada", "three", password("hash"), None);
+    assert_eq!(
+        world.apply(&old).unwrap_err().code,
+        RejectionCode::LoginRefused
+    );
+}
+
+#[test]
+fn provider_lets_in_whom_it_knows_once_with_what_it_says() {
+    let mut world = World::new(1, 1);
+    let says = |subject: &str, is_verified, groups: &[&str], said: &str| {
+        Proof::Provider(Claims {
+            subject: subject.to_owned(),
+            is_verified,
+            groups: groups
+                .iter()
+                .map(|&group| group.to_owned())
+                .collect::<BTreeSet<_>>(),
+            said: Digest::of(said.as_bytes()),
+        })
+    };
+    let group = Command::SetRole(SetRole {
+        of: Grantee::Group("developers".to_owned()),
+        role: Some(UserRole::Developer),
+        scope: Scope::Cluster,
+    });
+    world.apply(&group).unwrap();
+    world
+        .apply(&invite("omar@example.com", Some(Grant::ALL)))
+        .unwrap();
+
+    for (person, secret, proof, lets_in) in [
+        (
+            "ada@example.com",
+            "1",
+            says("1", true, &["developers"], "a"),
+            true,
+        ),
+        // The same token of the provider again, from a thief.
+        (
+            "ada@example.com",
+            "2",
+            says("1", true, &["developers"], "a"),
+            false,
+        ),
+        (
+            "ada@example.com",
+            "3",
+            says("1", true, &["developers"], "b"),
+            true,
+        ),
+        // Somebody else with the same address.
+        (
+            "ada@example.com",
+            "4",
+            says("2", true, &["developers"], "c"),
+            false,
+        ),
+        (
+            "eve@example.com",
+            "5",
+            says("3", true, &["guests"], "d"),
+            false,
+        ),
+        // An address that the provider has not made sure of is nobody's.
+        (
+            "omar@example.com",
+            "6",
+            says("4", false, &["developers"], "e"),
+            false,
+        ),
+        ("omar@example.com", "7", says("5", true, &[], "f"), true),
+    ] {
+        let done = world.apply(&log_in(person, secret, proof, None));
+        assert_eq!(done.is_ok(), lets_in, "{secret}: {done:?}");
+    }
+    assert_eq!(world.state.people().persons.len(), 2);
+}
+
+#[test]
+fn last_administrator_stays() {
+    let mut world = World::new(1, 1);
+    world
+        .apply(&token("first", UserRole::Admin, Scope::Cluster))
+        .unwrap();
+    world.apply(&invite("ada", Some(Grant::ALL))).unwrap();
+    let (tokens, _) = world.state.access_tokens();
+    let revoke = Command::RevokeToken(RevokeToken {
+        token: tokens[0].id,
+    });
+    // Whoever was only invited may never come.
+    assert_eq!(world.apply(&revoke).unwrap_err().code, RejectionCode::Busy);
+    world
+        .apply(&log_in("ada", "one", invited("ada"), Some("hash")))
+        .unwrap();
+    world.apply(&revoke).unwrap();
+
+    let remove = Command::RemovePerson(RemovePerson {
+        person: "ada".parse().unwrap(),
+        keeps_tokens: false,
+    });
+    let less = Command::SetRole(SetRole {
+        of: Grantee::Person("ada".parse().unwrap()),
+        role: None,
+        scope: Scope::Cluster,
+    });
+    for command in [remove, less] {
+        assert_eq!(world.apply(&command).unwrap_err().code, RejectionCode::Busy);
+    }
+}
+
+#[test]
+fn workspace_has_no_more_than_it_may() {
+    let mut world = World::new(1, 1);
+    let target = world.deploy_well(&version_spec("hello", vec![instance_type("web", 2)]));
+    let workspace = world.state.workspaces()[0].stub.clone();
+    let limit = |instances, services| {
+        Command::LimitWorkspace(LimitWorkspace {
+            workspace: workspace.clone(),
+            limits: WorkspaceLimits {
+                instances,
+                memory: None,
+                services,
+            },
+        })
+    };
+    let scale = |count| {
+        Command::Scale(Scale {
+            application: target.application,
+            quantities: [(instance_type("web", 1).name, count)].into(),
+        })
+    };
+
+    world.apply(&limit(Some(3), None)).unwrap();
+    world.apply(&scale(3)).unwrap();
+    let refused = world.apply(&scale(4)).unwrap_err();
+    assert_eq!(refused.code, RejectionCode::LimitExceeded);
+    assert!(
+        refused.message.contains("may have 3 instances"),
+        "{refused}"
+    );
+    // What is there goes on, and may become less.
+    world.apply(&limit(Some(1), None)).unwrap();
+    world.apply(&scale(2)).unwrap();
+    // A new version takes the place of the one before.
+    world.deploy_well(&version_spec("hello", vec![instance_type("web", 2)]));
+    assert_eq!(world.state.used_in(&workspace).unwrap().instances, Some(2));
+}
+
+#[test]
+fn a_session_that_has_ended_cannot_remove_the_second_factor() {
+    let mut world = with_second_factor();
+    let remove = Command::SetSecondFactor(SetSecondFactor {
+        person: "ada".parse().unwrap(),
+        password: Secret::new("hash".to_owned()),
+        factor: None,
+        session: TokenId(999),
+    });
+
+    let refused = world.apply(&remove).unwrap_err();
+
+    assert_eq!(refused.code, RejectionCode::Stale);
+}

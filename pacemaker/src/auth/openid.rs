@@ -1,0 +1,182 @@
+//! Checks what an OpenID provider has signed for a login.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::str::FromStr as _;
+
+use common::digest::Digest;
+use common::secret::Secret;
+use common::time::{Span, Timestamp};
+use common::user::PersonName;
+use openidconnect::core::{
+    CoreClient, CoreGenderClaim, CoreIdTokenVerifier, CoreJweContentEncryptionAlgorithm,
+    CoreJwsSigningAlgorithm,
+};
+use openidconnect::{AccessToken, AdditionalClaims, ClientId, IdToken, Nonce, UserInfoClaims};
+use pacemaker_client::openid::{Http, Metadata, ProviderError};
+use pacemaker_client::tls::wall_clock;
+use pacemaker_core::records::users::Provider;
+use pacemaker_core::users::Claims;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// The greatest age of a token: the time from the last click in the browser to here.
+const AGE_MAX: Span = Span::seconds(10 * 60);
+/// The most groups of one user; others are ignored.
+const GROUPS_MAX: usize = 200;
+/// The longest name of a group that can have a role.
+const GROUP_MAX_CHARACTERS: usize = 128;
+
+/// The claims that the library does not know.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+struct ExtraClaims {
+    #[serde(flatten)]
+    claims: BTreeMap<String, Value>,
+}
+
+impl AdditionalClaims for ExtraClaims {}
+
+type Signed = IdToken<
+    ExtraClaims,
+    CoreGenderClaim,
+    CoreJweContentEncryptionAlgorithm,
+    CoreJwsSigningAlgorithm,
+>;
+
+/// Why a login was refused.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LoginRefusal {
+    /// The provider failed, or its answer was not valid.
+    #[error(transparent)]
+    Provider(#[from] ProviderError),
+    /// The token was not signed by the provider for this cluster and this login.
+    #[error("the token was not signed by the provider for this login ({0})")]
+    Token(String),
+    /// The provider gives no valid name for a user.
+    #[error(
+        "the provider gives neither an email address nor a short name that is valid as a user name"
+    )]
+    Nameless,
+}
+
+/// What the provider says about a user.
+#[derive(Debug, Default)]
+struct UserClaims {
+    email: Option<String>,
+    is_verified: bool,
+    short_name: Option<String>,
+    groups: Option<BTreeSet<String>>,
+}
+
+/// Checks the provider's signature, its audience and its age. Returns the user.
+pub(crate) async fn check(
+    provider: &Provider,
+    id_token: &Secret,
+    access_token: Option<&Secret>,
+    login: &Digest,
+) -> Result<(PersonName, Claims), LoginRefusal> {
+    let token = Signed::from_str(id_token.reveal()).map_err(refused)?;
+    let http = Http::new(&provider.issuer)?;
+    let metadata = http.discover(&provider.issuer).await?;
+    let client = ClientId::new(provider.client.clone());
+    let verifier = CoreIdTokenVerifier::new_public_client(
+        client.clone(),
+        metadata.issuer().clone(),
+        metadata.jwks().clone(),
+    )
+    .set_allowed_algs(metadata.id_token_signing_alg_values_supported().clone())
+    .set_issue_time_verifier_fn(|issued| {
+        let issued = u64::try_from(issued.timestamp_millis()).unwrap_or_default();
+        match wall_clock() < Timestamp(issued).after(AGE_MAX) {
+            true => Ok(()),
+            false => Err("it is too old".to_owned()),
+        }
+    });
+    // Logins without a browser get a token without a nonce.
+    let is_for_this = |nonce: Option<&Nonce>| match nonce {
+        Some(nonce) if nonce.secret() != login.as_str() => {
+            Err("it is for another login".to_owned())
+        }
+        Some(_) | None => Ok(()),
+    };
+    let signed = token.claims(&verifier, is_for_this).map_err(refused)?;
+    let mut known = UserClaims {
+        email: signed.email().map(|email| email.to_string()),
+        is_verified: signed.email_verified().unwrap_or_default(),
+        short_name: signed.preferred_username().map(|name| name.to_string()),
+        groups: groups(signed.additional_claims(), &provider.groups_claim),
+    };
+    if let Some(token) = access_token
+        && (known.groups.is_none() || known.email.is_none())
+    {
+        let more: Option<UserInfoClaims<ExtraClaims, CoreGenderClaim>> =
+            ask(&http, metadata, client, token, signed.subject()).await?;
+        if let Some(more) = more {
+            known.fill(&more, &provider.groups_claim);
+        }
+    }
+    let subject = format!("{} {}", provider.issuer, signed.subject().as_str());
+    let (name, is_verified) = known.name().ok_or(LoginRefusal::Nameless)?;
+    let is_verified = is_verified || provider.trusts_addresses;
+    let claims = Claims {
+        subject,
+        is_verified,
+        groups: known.groups.unwrap_or_default(),
+        said: Digest::of(id_token.reveal().as_bytes()),
+    };
+    Ok((name, claims))
+}
+
+/// Requests the claims that are not in the signed token; none if the provider does not support this.
+async fn ask(
+    http: &Http,
+    metadata: Metadata,
+    client: ClientId,
+    token: &Secret,
+    subject: &openidconnect::SubjectIdentifier,
+) -> Result<Option<UserInfoClaims<ExtraClaims, CoreGenderClaim>>, LoginRefusal> {
+    let client = CoreClient::from_provider_metadata(metadata, client, None);
+    let token = AccessToken::new(token.reveal().to_owned());
+    let Ok(question) = client.user_info(token, Some(subject.clone())) else {
+        return Ok(None);
+    };
+    let answer = question.request_async(http).await;
+    let answer = answer.map_err(|error| ProviderError::of(&error))?;
+    Ok(Some(answer))
+}
+
+impl UserClaims {
+    fn fill(&mut self, more: &UserInfoClaims<ExtraClaims, CoreGenderClaim>, groups_claim: &str) {
+        if self.email.is_none() {
+            self.email = more.email().map(|email| email.to_string());
+            self.is_verified = more.email_verified().unwrap_or_default();
+        }
+        if self.short_name.is_none() {
+            self.short_name = more.preferred_username().map(|name| name.to_string());
+        }
+        if self.groups.is_none() {
+            self.groups = groups(more.additional_claims(), groups_claim);
+        }
+    }
+
+    /// The user's name here, and whether the provider has verified it.
+    fn name(&self) -> Option<(PersonName, bool)> {
+        let read = |text: &Option<String>| text.as_ref()?.parse().ok();
+        let email = read(&self.email).map(|name| (name, self.is_verified));
+        email.or_else(|| Some((read(&self.short_name)?, false)))
+    }
+}
+
+fn groups(others: &ExtraClaims, claim: &str) -> Option<BTreeSet<String>> {
+    let can_have_role = |text: &&str| {
+        text.chars().count() <= GROUP_MAX_CHARACTERS && !text.chars().any(char::is_control)
+    };
+    let text = |value: &Value| value.as_str().filter(can_have_role).map(str::to_owned);
+    match others.claims.get(claim)? {
+        Value::Array(groups) => Some(groups.iter().filter_map(text).take(GROUPS_MAX).collect()),
+        one => Some(text(one).into_iter().collect()),
+    }
+}
+
+fn refused(error: impl std::error::Error) -> LoginRefusal {
+    LoginRefusal::Token(ProviderError::of(&error).0)
+}

@@ -1,0 +1,240 @@
+//! Nodes whose clocks differ from the leader's.
+//!
+//! Crons use the leader's clock; certificates and logs use each machine's own. Pacemakers are asked for their time
+//! whenever someone requests the status of the cluster. Other nodes ask for the time, and report by how much their
+//! clock was ahead.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use common::api::{CLOCK_DIFFERENCE_MAX, CLOCK_INTERVAL, ClusterStatus};
+use common::id::NodeId;
+use common::node::Node;
+use common::time::{Span, Timestamp};
+use pacemaker_client::Comparison;
+use pacemaker_client::tls::wall_clock;
+
+use super::Members;
+use crate::consensus::peer::{PeerResponse, Request};
+
+/// How long a pacemaker may take to report its time. A later answer says nothing about its clock.
+const PATIENCE: Duration = Duration::from_millis(500);
+/// A node that has not asked for this long now asks another pacemaker, or none.
+const KEPT: Duration = CLOCK_INTERVAL.duration().saturating_mul(2);
+/// With this many pacemakers, most of them can be right against the leader.
+const ENOUGH_TO_JUDGE: usize = 3;
+
+/// The nodes that told this pacemaker that their clocks differ.
+#[derive(Debug, Default)]
+pub(crate) struct Clocks {
+    differing: Mutex<BTreeMap<NodeId, (i64, Instant)>>,
+}
+
+impl Clocks {
+    /// Records by how many milliseconds a node's clock is ahead.
+    pub(crate) fn note(&self, node: NodeId, ahead_ms: i64) {
+        let now = Instant::now();
+        let mut differing = self
+            .differing
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        differing.retain(|_, (_, said)| now.duration_since(*said) < KEPT);
+        if differs(ahead_ms) {
+            differing.insert(node, (ahead_ms, now));
+        } else {
+            differing.remove(&node);
+        }
+    }
+
+    /// The nodes whose clocks differ, and by how many milliseconds they are ahead.
+    pub(super) fn differing(&self) -> BTreeMap<NodeId, i64> {
+        let differing = self
+            .differing
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        differing
+            .iter()
+            .filter(|(_, (_, said))| said.elapsed() < KEPT)
+            .map(|(node, (ahead_ms, _))| (*node, *ahead_ms))
+            .collect()
+    }
+}
+
+impl Members {
+    /// The time on the leader's clock; `None` while it is unknown.
+    pub(crate) async fn leaders_clock(&self) -> Option<Timestamp> {
+        let status = self.proposer.status();
+        if status.is_leader {
+            return Some(wall_clock());
+        }
+        let deadline = Instant::now() + PATIENCE;
+        let comparison = Comparison::begin();
+        let asked = self
+            .proposer
+            .ask(status.leader?, &Request::Status, deadline);
+        let Ok(PeerResponse::Status(leader)) = asked.await else {
+            return None;
+        };
+        let ahead = comparison.ahead_of(leader.clock?)?;
+        let now = i64::try_from(wall_clock().0).ok()?.checked_sub(ahead)?;
+        Some(Timestamp(u64::try_from(now).ok()?))
+    }
+}
+
+/// What is wrong with clocks, one sentence each. `others` are nodes that are not pacemakers.
+pub(super) fn problems(
+    status: &ClusterStatus,
+    nodes: &[Node],
+    others: &BTreeMap<NodeId, i64>,
+) -> Vec<String> {
+    let Some(leader) = status.leader else {
+        return Vec::new();
+    };
+    let name = |id: NodeId| {
+        let node = nodes.iter().find(|node| node.id == id);
+        let name = node.map_or("", |node| &node.description.name);
+        format!("node {id} ({name})")
+    };
+    let members: BTreeMap<NodeId, i64> = status
+        .members
+        .iter()
+        .filter_map(|member| Some((member.node, member.clock_ahead_ms?)))
+        .collect();
+    let right = most_have(members.values().copied().collect());
+    let mut problems = Vec::new();
+    if differs(right) {
+        problems.push(format!(
+            "The clock of {}, the leader, is {} those of most pacemakers: set it right, because crons use it.",
+            name(leader),
+            in_words(right.saturating_neg()),
+        ));
+    }
+    let of_others = others
+        .iter()
+        .filter(|(node, _)| !members.contains_key(node));
+    for (node, ahead_ms) in members.iter().chain(of_others) {
+        let ahead_ms = ahead_ms.saturating_sub(right);
+        if *node != leader && differs(ahead_ms) {
+            let whose = if differs(right) {
+                "those of most pacemakers".to_owned()
+            } else {
+                format!("that of {}, the leader", name(leader))
+            };
+            problems.push(format!(
+                "The clock of {} is {} {whose}: run NTP on every machine.",
+                name(*node),
+                in_words(ahead_ms),
+            ));
+        }
+    }
+    problems
+}
+
+/// By how much most pacemakers' clocks are ahead of the leader's: zero, unless the leader's clock is the wrong one.
+fn most_have(mut ahead: Vec<i64>) -> i64 {
+    ahead.sort_unstable();
+    let middle = ahead.get(ahead.len() / 2).copied().unwrap_or(0);
+    let agreeing = ahead
+        .iter()
+        .filter(|other| !differs(middle.saturating_sub(**other)))
+        .count();
+    if ahead.len() >= ENOUGH_TO_JUDGE && agreeing * 2 > ahead.len() {
+        middle
+    } else {
+        0
+    }
+}
+
+fn differs(ahead_ms: i64) -> bool {
+    ahead_ms.unsigned_abs() > CLOCK_DIFFERENCE_MAX.0
+}
+
+/// `12 s ahead of`, in one unit.
+pub(super) fn in_words(ahead_ms: i64) -> String {
+    // A clock that is an hour off is measured as a little less.
+    let long = Span(ahead_ms.unsigned_abs().saturating_mul(1001) / 1000).rounded();
+    let side = if ahead_ms < 0 { "behind" } else { "ahead of" };
+    format!("{long} {side}")
+}
+
+#[cfg(test)]
+mod tests {
+    use common::api::{MemberPart, MemberView};
+    use common::id::Generation;
+    use common::protocol::ProtocolVersion;
+
+    use super::*;
+
+    fn status(ahead: &[i64]) -> ClusterStatus {
+        let member = |(node, ahead_ms): (u64, &i64)| MemberView {
+            node: NodeId(node),
+            name: String::new(),
+            api: String::new(),
+            part: MemberPart::Voter,
+            is_leader: node == 1,
+            is_reachable: true,
+            lag: None,
+            disk_available: None,
+            certificate_expires: None,
+            release: None,
+            known_release: None,
+            clock_ahead_ms: Some(*ahead_ms),
+            cannot_reach: None,
+        };
+        ClusterStatus {
+            id: String::new(),
+            answered_by: NodeId(1),
+            leader: Some(NodeId(1)),
+            term: 1,
+            committed: Generation(1),
+            applied: Generation(1),
+            protocol: ProtocolVersion::THIS,
+            members: (1..).zip(ahead).map(member).collect(),
+            problems: Vec::new(),
+        }
+    }
+
+    fn told(ahead: &[i64], others: &[(u64, i64)]) -> Vec<String> {
+        let others = others.iter().map(|(node, ahead)| (NodeId(*node), *ahead));
+        problems(&status(ahead), &[], &others.collect())
+    }
+
+    #[test]
+    fn clock_that_differs_from_the_leaders_is_named_with_how_much() {
+        assert_eq!(told(&[0, 900, -900], &[(7, 1_000)]), Vec::<String>::new());
+        assert_eq!(
+            told(&[0, 3_600_500, 3], &[(7, -12_345)]),
+            [
+                "The clock of node 2 () is 60 min ahead of that of node 1 (), the leader: run NTP on every machine.",
+                "The clock of node 7 () is 12.3 s behind that of node 1 (), the leader: run NTP on every machine.",
+            ]
+        );
+        // Either of two clocks may be the right one.
+        assert_eq!(told(&[0, -5_000], &[]).len(), 1);
+    }
+
+    #[test]
+    fn leader_whose_clock_is_wrong_is_named_alone() {
+        let problems = told(&[0, -86_400_000, -86_400_050], &[(7, -86_399_990)]);
+
+        assert_eq!(
+            problems,
+            [
+                "The clock of node 1 (), the leader, is 24 h ahead of those of most pacemakers: set it right, because crons use it."
+            ]
+        );
+    }
+
+    #[test]
+    fn node_whose_clock_is_right_again_is_forgotten() {
+        let clocks = Clocks::default();
+
+        clocks.note(NodeId(4), 5_000);
+        clocks.note(NodeId(5), 50);
+        assert_eq!(clocks.differing(), BTreeMap::from([(NodeId(4), 5_000)]));
+
+        clocks.note(NodeId(4), -3);
+        assert_eq!(clocks.differing(), BTreeMap::new());
+    }
+}

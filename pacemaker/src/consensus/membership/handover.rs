@@ -1,0 +1,185 @@
+//! A leader that most pacemakers cannot reach hands over to one that they can.
+//!
+//! Behind a firewall, or at an address that the others do not know, a leader still sends its heartbeats, so no follower
+//! holds an election. But no report and no change reaches it. So it asks the followers whom they can reach.
+//!
+//! Afterwards, the new leader cannot reach it either, so its state stays behind. The same holds for any follower behind
+//! a firewall. Such a pacemaker refuses requests, so that its clients, including its own heart and router, use another.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::replace;
+use std::time::Duration;
+
+use common::id::NodeId;
+use tokio::sync::Notify;
+use tokio::time::MissedTickBehavior;
+
+use super::Members;
+use crate::consensus::peer::{Group, MemberStatus};
+
+/// A member that has not answered for this long counts as unreachable: four pings in a row were lost.
+const UNREACHED_AFTER: Duration = Duration::from_secs(2);
+/// The time between two questions to the followers, and how long they may take to answer.
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// A former leader lets the others stand first in elections for this long: enough to find and fix the cause.
+const STANDS_LAST_FOR: Duration = Duration::from_secs(30 * 60);
+
+/// For each member that has answered, those that it cannot reach.
+type Unreached = BTreeMap<u64, BTreeSet<u64>>;
+
+impl Members {
+    /// The members that this pacemaker has not reached for a while.
+    pub(super) fn unreached(&self) -> BTreeSet<u64> {
+        let members = self.proposer.group().members.into_iter();
+        let is_silent = |number: &u64| {
+            let link = self.peers.quick(*number);
+            link.is_some_and(|link| link.silence() >= UNREACHED_AFTER)
+        };
+        members
+            .map(|member| member.number)
+            .filter(is_silent)
+            .collect()
+    }
+
+    /// The leader that cannot reach this pacemaker, if there is one.
+    pub(crate) fn unheard_leader(&self) -> Option<NodeId> {
+        *self.unheard_leader.borrow()
+    }
+
+    /// Compares whom the members can reach, and draws the consequences for this one. Never returns.
+    pub(super) async fn watch_reach(&self) {
+        let handed_over = Notify::new();
+        let standing_last = async {
+            loop {
+                handed_over.notified().await;
+                self.proposer.stand_last(STANDS_LAST_FOR).await;
+            }
+        };
+        tokio::join!(self.look_at_reach(&handed_over), standing_last);
+    }
+
+    async fn look_at_reach(&self, handed_over: &Notify) {
+        let mut looks = tokio::time::interval(LOOK_INTERVAL);
+        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // Each finding must be made twice, because a member that was stalled has not heard from any other.
+        let (mut had_successor, mut was_unheard) = (false, false);
+        loop {
+            looks.tick().await;
+            let group = self.proposer.group();
+            if group.members.len() <= 1 {
+                self.note_unheard(None);
+                continue;
+            }
+            let statuses = self.ask_all(&group, LOOK_INTERVAL).await;
+            let unheard = leader_without(&group, &statuses);
+            let is_confirmed = replace(&mut was_unheard, unheard.is_some());
+            self.note_unheard(unheard.filter(|_| is_confirmed));
+            let successor = self
+                .better_leader(&group, statuses)
+                .filter(|_| unheard.is_none());
+            let is_confirmed = replace(&mut had_successor, successor.is_some());
+            if let Some(successor) = successor.filter(|_| is_confirmed) {
+                tracing::error!(
+                    successor,
+                    "most pacemakers cannot reach this leader, so it hands over: check this machine's firewall, and `advertise`"
+                );
+                self.proposer.abdicate(successor).await;
+                handed_over.notify_one();
+                had_successor = false;
+            }
+        }
+    }
+
+    fn note_unheard(&self, leader: Option<NodeId>) {
+        match (self.unheard_leader.send_replace(leader), leader) {
+            (None, Some(leader)) => tracing::error!(
+                %leader,
+                "the leader cannot reach this pacemaker, so it refuses requests: check this machine's firewall, and `advertise`"
+            ),
+            (Some(_), None) => tracing::info!("this pacemaker accepts requests again"),
+            (None, None) | (Some(_), Some(_)) => {}
+        }
+    }
+
+    fn better_leader(&self, group: &Group, statuses: BTreeMap<u64, MemberStatus>) -> Option<u64> {
+        let statuses = statuses.into_iter();
+        let unreached =
+            statuses.map(|(member, status)| (member, status.unreached.unwrap_or_default()));
+        let ready = group
+            .successors()
+            .filter(|member| self.has_caught_up(group, member));
+        successor(
+            group.own,
+            &group.voters(),
+            &unreached.collect(),
+            ready.map(|member| member.number),
+        )
+    }
+}
+
+/// The leader, if it cannot reach this pacemaker.
+fn leader_without(group: &Group, statuses: &BTreeMap<u64, MemberStatus>) -> Option<NodeId> {
+    statuses.iter().find_map(|(member, status)| {
+        let leads = status.leads_in.is_some_and(|term| term >= group.term);
+        (leads && status.unreached.as_ref()?.contains(&group.own)).then_some(NodeId(*member))
+    })
+}
+
+/// The first candidate that is connected with a majority in both directions, if the leader is not.
+fn successor(
+    leader: u64,
+    voters: &BTreeSet<u64>,
+    unreached: &Unreached,
+    mut candidates: impl Iterator<Item = u64>,
+) -> Option<u64> {
+    let reaches = |from: u64, to: u64| unreached.get(&from).is_some_and(|them| !them.contains(&to));
+    let is_connected = |member: u64| {
+        let others = voters
+            .iter()
+            .filter(|other| reaches(**other, member) && reaches(member, **other));
+        others.count() * 2 > voters.len()
+    };
+    let has_complaint = unreached.values().any(|them| them.contains(&leader));
+    if !has_complaint || is_connected(leader) {
+        return None;
+    }
+    candidates.find(|candidate| is_connected(*candidate))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The successor of member 1 in a group of three.
+    fn successor_if(unreached: &[(u64, &[u64])]) -> Option<u64> {
+        let unreached = unreached.iter();
+        let unreached = unreached.map(|(member, them)| (*member, them.iter().copied().collect()));
+        successor(
+            1,
+            &[1, 2, 3].into(),
+            &unreached.collect(),
+            [2, 3].into_iter(),
+        )
+    }
+
+    #[test]
+    fn a_leader_hands_over_only_to_a_member_that_can_do_better() {
+        assert_eq!(successor_if(&[(1, &[]), (2, &[1]), (3, &[1])]), Some(2));
+        assert_eq!(
+            successor_if(&[(1, &[]), (2, &[1]), (3, &[])]),
+            None,
+            "a majority reaches it"
+        );
+        assert_eq!(successor_if(&[(1, &[])]), None, "no follower answered");
+        assert_eq!(
+            successor_if(&[(1, &[3]), (2, &[1, 3])]),
+            None,
+            "2 would get no vote"
+        );
+        assert_eq!(
+            successor_if(&[(1, &[]), (2, &[1, 3]), (3, &[1, 2])]),
+            None,
+            "all have a firewall"
+        );
+    }
+}

@@ -1,0 +1,167 @@
+//! Checks every machine for the status of the cluster: its network, its disk and its clock.
+//!
+//! The checks run only when a user or a notification channel needs the status. Packet loss is measured like
+//! `ping`, but with TCP handshakes on the API port, which is open anyway. The kernel completes them, so a busy agent does
+//! not look like a bad cable.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, io};
+
+use common::api::disks::{CHECK, DiskCheck, SLOW_WRITE};
+use common::id::NodeId;
+use common::node::{Node, NodeState};
+use futures_util::future::join_all;
+use futures_util::{StreamExt as _, stream};
+use host::error_chain;
+use pacemaker_client::tls::wall_clock;
+use tokio::net::{TcpStream, lookup_host};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+
+use crate::consensus::peer::is_expiry;
+use crate::nodes::requests::NodeRequests;
+
+/// Handshakes with each machine. Of a network that loses a fifth of its packets, 99 checks in 100 lose two or more.
+pub(super) const PINGS: usize = 30;
+/// A lost handshake is repeated only after a second, and the other side of the world answers within this time.
+const PING_PATIENCE: Duration = Duration::from_millis(700);
+/// The time that a node may take in addition to its slowest write.
+const ANSWER_PATIENCE: Duration = Duration::from_secs(1);
+/// The most machines in one check. In a larger cluster, those that are down come first, then the oldest.
+const MACHINES_MAX: usize = 64;
+/// Machines that are checked at once, each with [`PINGS`] sockets.
+const AT_ONCE: usize = 16;
+/// Results are reused this long, because each open page of the console asks again and again …
+const KEPT: Duration = Duration::from_secs(2);
+/// … and how long if they show a fault, because a person may be fixing it.
+const FAULTS_KEPT: Duration = Duration::from_millis(300);
+
+/// The result of checking one machine.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct MachineCheck {
+    /// Handshakes that were lost or refused.
+    pub(super) lost: usize,
+    /// The state of its disk, if it answered and its program knows this check.
+    pub(super) disk: Option<DiskCheck>,
+    /// By how many milliseconds its clock is ahead of this machine's, to within a few seconds.
+    pub(super) clock_ahead_ms: Option<i64>,
+    /// True if its certificate has expired by this machine's clock.
+    pub(super) is_expired: bool,
+}
+
+/// The results by node.
+pub(super) type MachineChecks = BTreeMap<NodeId, MachineCheck>;
+
+/// Checks machines, and remembers the last results.
+pub(crate) struct MachineChecker {
+    requests: NodeRequests,
+    /// The last results, and until when they are reused.
+    last: Mutex<Option<(Instant, Arc<MachineChecks>)>>,
+}
+
+impl fmt::Debug for MachineChecker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MachineChecker").finish_non_exhaustive()
+    }
+}
+
+impl MachineChecker {
+    pub(crate) fn new(requests: NodeRequests) -> Self {
+        Self {
+            requests,
+            last: Mutex::default(),
+        }
+    }
+
+    pub(super) async fn check(&self, nodes: &[Node]) -> Arc<MachineChecks> {
+        let mut last = self.last.lock().await;
+        if let Some((_, checks)) = last.as_ref().filter(|(until, _)| Instant::now() < *until) {
+            return Arc::clone(checks);
+        }
+        let mut nodes = nodes.to_vec();
+        nodes.sort_by_key(|node| node.state != NodeState::Down);
+        nodes.truncate(MACHINES_MAX);
+        let checks =
+            stream::iter(nodes).map(|node| async move { (node.id, self.check_one(&node).await) });
+        let checks: Arc<MachineChecks> = Arc::new(checks.buffer_unordered(AT_ONCE).collect().await);
+        let is_fine =
+            |one: &MachineCheck| one.lost == 0 && one.disk.is_some_and(|disk| !disk.is_slow);
+        let kept = if checks.values().all(is_fine) {
+            KEPT
+        } else {
+            FAULTS_KEPT
+        };
+        *last = Some((Instant::now() + kept, Arc::clone(&checks)));
+        checks
+    }
+
+    async fn check_one(&self, node: &Node) -> MachineCheck {
+        let mut check = MachineCheck {
+            lost: lost_pings(&node.description.api).await,
+            ..MachineCheck::default()
+        };
+        if check.lost == PINGS {
+            return check;
+        }
+        let patience = SLOW_WRITE.duration() + ANSWER_PATIENCE;
+        let sent = async {
+            self.requests
+                .get(node, CHECK.path)?
+                .timeout(patience)
+                .send()
+                .await
+                .map_err(|error| error_chain(&error))
+        };
+        match sent.await {
+            Ok(answer) => {
+                // Even a refusal has the time, and a machine whose clock is days ahead refuses everything.
+                check.clock_ahead_ms = clock_ahead(&answer);
+                if answer.status().is_success() {
+                    check.disk = answer.json().await.ok();
+                }
+            }
+            Err(reason) => {
+                tracing::debug!(node = node.id.0, reason, "could not check a node");
+                check.is_expired = is_expiry(&reason);
+            }
+        }
+        check
+    }
+}
+
+async fn lost_pings(api: &str) -> usize {
+    let resolving = async { lookup_host(super::address_of(api)?).await.ok() };
+    let addresses = timeout(ANSWER_PATIENCE, resolving).await.ok().flatten();
+    let mut fewest = PINGS;
+    // A name may have addresses that lead nowhere from here, which does not bother other clients either.
+    for address in addresses.into_iter().flatten() {
+        let pings = join_all((0..PINGS).map(|_| timeout(PING_PATIENCE, ping(address)))).await;
+        fewest = pings
+            .iter()
+            .filter(|ping| !matches!(ping, Ok(Ok(()))))
+            .count();
+        if fewest < PINGS {
+            break;
+        }
+    }
+    fewest
+}
+
+async fn ping(address: SocketAddr) -> io::Result<()> {
+    let stream = TcpStream::connect(address).await?;
+    // Reset when it is dropped, so that it does not keep its port for a minute.
+    socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO))
+}
+
+fn clock_ahead(answer: &reqwest::Response) -> Option<i64> {
+    let date = answer.headers().get(http::header::DATE)?.to_str().ok()?;
+    let theirs = jiff::fmt::rfc2822::DateTimeParser::new()
+        .parse_timestamp(date)
+        .ok()?;
+    theirs
+        .as_millisecond()
+        .checked_sub(i64::try_from(wall_clock().0).ok()?)
+}

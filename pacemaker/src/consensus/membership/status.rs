@@ -1,0 +1,442 @@
+//! The status of the cluster, as its pacemakers report it.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::api::disks::DiskFill;
+use common::api::{ClusterStatus, MemberPart, MemberView};
+use common::id::{Generation, NodeId};
+use common::node::{Node, NodeState, Role};
+use common::protocol::ProtocolVersion;
+use common::size::ByteSize;
+use common::time::{Span, Timestamp};
+use host::{free_bytes, used_bytes};
+use pacemaker_client::Comparison;
+use pacemaker_client::tls::{Tls, wall_clock};
+use pacemaker_core::State;
+
+use super::faults::Findings;
+use super::machines::{MachineChecker, MachineChecks, PINGS};
+use super::{Members, clocks};
+use crate::consensus::peer::{Group, Member, MemberStatus, PeerResponse, Request};
+
+/// Where a pacemaker finds its own status.
+#[derive(Clone)]
+pub(crate) struct StatusSource {
+    /// The directory that holds the log.
+    pub(crate) data_dir: PathBuf,
+    /// Its certificate, when it has one.
+    pub(crate) tls: Option<Tls>,
+    /// The version of its program.
+    pub(crate) version: &'static str,
+    /// Checks the machines of all nodes.
+    pub(crate) machines: Arc<MachineChecker>,
+}
+
+impl fmt::Debug for StatusSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StatusSource")
+            .field("data_dir", &self.data_dir)
+            .finish_non_exhaustive()
+    }
+}
+
+/// How long the members may take to report their status, while a person waits.
+const STATUS_PATIENCE: Duration = Duration::from_secs(1);
+/// With less room than this on its disk, the log will soon be unable to grow.
+const DISK_LOW_BYTES: u64 = 256 * 1024 * 1024;
+/// A member that lacks more entries than this is reported as a problem.
+const LAG_NOTABLE: u64 = 1_000;
+/// A certificate is normally renewed long before this little of its lifetime is left.
+const CERTIFICATE_SHORT: Span = Span::seconds(2 * 3600);
+
+impl Members {
+    /// The group, with the status that every member reports, and everything that is wrong with machines.
+    pub(crate) async fn status(&self) -> Option<ClusterStatus> {
+        let own = self.proposer.group();
+        let cluster = self
+            .replica
+            .read(|state| state.cluster().map(|(id, _)| id.to_owned()))?;
+        let nodes = self.replica.read(State::nodes);
+        let asking = async {
+            let group = self.leaders_view(&own).await.unwrap_or_else(|| own.clone());
+            (self.ask_all(&group, STATUS_PATIENCE).await, group)
+        };
+        let ((statuses, group), checks) = tokio::join!(asking, self.source.machines.check(&nodes));
+        // Raft keeps naming a leader that is gone, or has lost its majority, until there is another.
+        let leader = group.leader.filter(|leader| {
+            let is_own = *leader == self.proposer.own();
+            statuses.contains_key(leader) && (!is_own || self.proposer.leads_a_majority())
+        });
+        let group = Group { leader, ..group };
+        let releases = self.proposer.releases();
+        let release_of = |number: u64| {
+            let known = releases.iter().find(|known| known.member == number);
+            known.and_then(|known| known.protocol)
+        };
+        let mut members: Vec<MemberView> = group
+            .members
+            .iter()
+            .map(|member| MemberView {
+                known_release: release_of(member.number),
+                clock_ahead_ms: clock_ahead(&statuses, leader, member.number),
+                cannot_reach: cannot_reach(&statuses, own.own, &checks, member.number),
+                ..view(&group, member, &nodes, statuses.get(&member.number))
+            })
+            .collect();
+        let former = Arc::clone(&self.proposer.former().borrow());
+        for node in &nodes {
+            let is_pacemaker = node.description.roles.contains(&Role::Pacemaker);
+            let is_new = group.member(node.id.0).is_none() && !former.contains(&node.id.0);
+            if is_pacemaker && is_new {
+                members.push(joining(node));
+            }
+        }
+        let mut status = ClusterStatus {
+            id: cluster,
+            answered_by: NodeId(own.own),
+            leader: leader.map(NodeId),
+            term: own.term,
+            committed: Generation(group.committed),
+            applied: self.replica.applied(),
+            protocol: self.replica.read(State::protocol),
+            members,
+            problems: Vec::new(),
+        };
+        let findings = Findings {
+            status: &status,
+            nodes: &nodes,
+            checks: &checks,
+        };
+        let mut all = problems(&group, &findings, &statuses, wall_clock());
+        // With one former member, the cluster has moved to another machine; with more, it has lost its redundancy.
+        if group.voters().len() == 1 && former.len() > 1 {
+            all.push("Only one pacemaker is left: if it fails, nothing can be changed. Add two with `pm cluster token --roles pacemaker,heart,router`.".to_owned());
+        }
+        all.extend(self.other_problems(&findings, &statuses));
+        status.problems = all;
+        Some(status)
+    }
+
+    /// The problems of machines.
+    fn other_problems(
+        &self,
+        findings: &Findings<'_>,
+        statuses: &BTreeMap<u64, MemberStatus>,
+    ) -> Vec<String> {
+        let differing = statuses
+            .values()
+            .flat_map(|status| &status.differing_clocks)
+            .map(|(node, ahead_ms)| (*node, *ahead_ms));
+        let mut problems = findings.problems();
+        problems.extend(clocks::problems(
+            findings.status,
+            findings.nodes,
+            &differing.collect(),
+        ));
+        problems.extend(problems_of_nodes(findings.nodes));
+        problems.extend(statuses.iter().filter_map(|(node, status)| {
+let line = status.bug.as_ref()?;
+Some(format!("Node {node} hit a bug at {line}, and one request or task failed. Please report it, with the lines from that agent's log."))
+}));
+        problems
+    }
+
+    /// The most bytes by which the disk with a pacemaker's packages is too full.
+    pub(crate) async fn excess_of_disks(&self) -> u64 {
+        let statuses = self.ask_all(&self.proposer.group(), STATUS_PATIENCE).await;
+        let excesses = statuses
+            .values()
+            .map(|status| status.packages_disk.excess());
+        excesses.max().unwrap_or_default()
+    }
+
+    /// The group as the leader sees it. Only the leader knows how far each member is.
+    async fn leaders_view(&self, own: &Group) -> Option<Group> {
+        let leader = own.leader.filter(|_| !own.is_leader)?;
+        let deadline = std::time::Instant::now() + STATUS_PATIENCE;
+        match self.proposer.ask(leader, &Request::Group, deadline).await {
+            Ok(PeerResponse::Group(group)) => Some(*group),
+            Ok(_) | Err(_) => None,
+        }
+    }
+
+    /// The status of each member that answers in time.
+    pub(super) async fn ask_all(
+        &self,
+        group: &Group,
+        patience: Duration,
+    ) -> BTreeMap<u64, MemberStatus> {
+        let deadline = std::time::Instant::now() + patience;
+        let asking = group.members.iter().map(|member| async move {
+            if member.number == self.proposer.own() {
+                return Some((member.number, self.own_status()));
+            }
+            let comparison = Comparison::begin();
+            let answer = self.proposer.ask(member.number, &Request::Status, deadline);
+            match answer.await {
+                Ok(PeerResponse::Status(mut status)) => {
+                    let clock = status.clock;
+                    status.behind_ms = clock.and_then(|clock| comparison.ahead_of(clock));
+                    Some((member.number, *status))
+                }
+                Ok(_) | Err(_) => None,
+            }
+        });
+        let answers = futures_util::future::join_all(asking).await;
+        answers.into_iter().flatten().collect()
+    }
+
+    /// The version of this pacemaker's program.
+    pub(crate) fn version(&self) -> &'static str {
+        self.source.version
+    }
+
+    /// The status of this pacemaker.
+    pub(crate) fn own_status(&self) -> MemberStatus {
+        let packages = self.source.data_dir.join("packages");
+        let fill = used_bytes(&packages).zip(free_bytes(&packages));
+        MemberStatus {
+            applied: self.replica.applied(),
+            disk_available: free_bytes(&self.source.data_dir),
+            certificate_expires: self.source.tls.as_ref().map(Tls::expires),
+            release: self.source.version.to_owned(),
+            clock: Some(wall_clock()),
+            differing_clocks: self.clocks.differing(),
+            leads_in: Some(self.proposer.status().term)
+                .filter(|_| self.proposer.leads_a_majority()),
+            unreached: Some(self.unreached()),
+            packages_disk: fill
+                .map_or_else(DiskFill::default, |(used, free)| DiskFill { used, free }),
+            behind_ms: Some(0),
+            bug: host::bugs::recent(),
+        }
+    }
+}
+
+fn view(
+    group: &Group,
+    member: &Member,
+    nodes: &[Node],
+    status: Option<&MemberStatus>,
+) -> MemberView {
+    let node = nodes.iter().find(|node| node.id.0 == member.number);
+    MemberView {
+        node: NodeId(member.number),
+        name: node.map_or_else(String::new, |node| node.description.name.clone()),
+        api: node.map_or_else(
+            || member.address.clone(),
+            |node| node.description.api.clone(),
+        ),
+        part: if member.is_voter {
+            MemberPart::Voter
+        } else {
+            MemberPart::Learner
+        },
+        is_leader: group.leader == Some(member.number),
+        is_reachable: status.is_some(),
+        lag: member
+            .matched
+            .map(|matched| group.last.saturating_sub(matched)),
+        disk_available: status.and_then(|status| status.disk_available),
+        certificate_expires: status.and_then(|status| status.certificate_expires),
+        release: status.map(|status| status.release.clone()),
+        known_release: None,
+        clock_ahead_ms: None,
+        cannot_reach: None,
+    }
+}
+
+/// The nodes that a member cannot reach. The pacemaker `own` has checked all machines.
+fn cannot_reach(
+    statuses: &BTreeMap<u64, MemberStatus>,
+    own: u64,
+    checks: &MachineChecks,
+    member: u64,
+) -> Option<Vec<NodeId>> {
+    let mut unreached = statuses.get(&member)?.unreached.clone()?;
+    let silent = checks
+        .iter()
+        .filter(|(_, check)| member == own && check.lost == PINGS);
+    unreached.extend(silent.map(|(node, _)| node.0).filter(|node| *node != own));
+    Some(unreached.into_iter().map(NodeId).collect())
+}
+
+/// By how many milliseconds a member's clock is ahead of the leader's.
+fn clock_ahead(
+    statuses: &BTreeMap<u64, MemberStatus>,
+    leader: Option<u64>,
+    member: u64,
+) -> Option<i64> {
+    let behind = |member: u64| statuses.get(&member)?.behind_ms;
+    behind(leader?)?.checked_sub(behind(member)?)
+}
+
+fn joining(node: &Node) -> MemberView {
+    MemberView {
+        node: node.id,
+        name: node.description.name.clone(),
+        api: node.description.api.clone(),
+        part: MemberPart::Joining,
+        is_leader: false,
+        is_reachable: false,
+        lag: None,
+        disk_available: None,
+        certificate_expires: None,
+        release: None,
+        known_release: None,
+        clock_ahead_ms: None,
+        cannot_reach: None,
+    }
+}
+
+/// What is wrong, worst first, one sentence each.
+fn problems(
+    group: &Group,
+    findings: &Findings<'_>,
+    statuses: &BTreeMap<u64, MemberStatus>,
+    now: Timestamp,
+) -> Vec<String> {
+    let (status, mut problems) = (findings.status, Vec::new());
+    let voters = group.voters();
+    let alive = voters
+        .iter()
+        .filter(|voter| statuses.contains_key(voter))
+        .count();
+    let needed = voters.len() / 2 + 1;
+    if alive < needed {
+        problems.push(format!(
+            "No pacemaker leads: {alive} of {} voters answer, and {needed} are needed to change anything. Applications keep running; start the other pacemakers again.",
+            voters.len(),
+        ));
+    } else if group.leader.is_none() {
+        problems.push(match findings.cause_of_no_leader() {
+            Some(cause) => format!("No pacemaker leads, although enough of them answer: {cause}."),
+            None => "No pacemaker leads at the moment; a new leader is being elected.".to_owned(),
+        });
+    } else if voters.len() > 1 && alive == needed && alive < voters.len() {
+        problems.push(format!(
+            "Only {alive} of {} voters answer: if one more fails, nothing can be changed.",
+            voters.len()
+        ));
+    }
+    if group.is_joint {
+        problems.push("The group of pacemakers is changing.".to_owned());
+    }
+    for member in &status.members {
+        problems.extend(problems_of_member(member, status.protocol, now));
+    }
+    if voters.len().is_multiple_of(2) {
+        problems.push(format!(
+            "{} pacemakers vote, which is an even number: with one more, the cluster could survive one more failure. Add one with `pm cluster token --roles pacemaker,heart,router`.",
+            voters.len()
+        ));
+    }
+    problems
+}
+
+/// What is wrong with one pacemaker, given the protocol version in force.
+fn problems_of_member(
+    member: &MemberView,
+    in_force: ProtocolVersion,
+    now: Timestamp,
+) -> Vec<String> {
+    let name = format!("Node {} ({})", member.node, member.name);
+    if let Some(old) = member.known_release.filter(|known| *known < in_force) {
+        return vec![format!(
+            "{name} has a pm with protocol version {old}, but the cluster uses protocol version {in_force}: install the new pm there, and restart its agent."
+        )];
+    }
+    if member.part == MemberPart::Joining {
+        return vec![format!(
+            "{name} has joined as a pacemaker, but could not be added to the group yet: check that it is running, that its pm has protocol version {in_force} or later, and that it is reachable at {}.",
+            member.api
+        )];
+    }
+    let mut problems = Vec::new();
+    if !member.is_reachable {
+        problems.push(format!("{name} does not answer at {}.", member.api));
+    }
+    if let Some(lag) = member.lag.filter(|lag| *lag > LAG_NOTABLE) {
+        problems.push(format!("{name} is {lag} log entries behind."));
+    }
+    if let Some(free) = member.disk_available.filter(|free| *free < DISK_LOW_BYTES) {
+        let free = ByteSize(free);
+        problems.push(format!(
+            "The disk of {name} has {free} left for its log: `pm cluster disk` shows what takes the space."
+        ));
+    }
+    match member.certificate_expires {
+        Some(expires) if expires <= now => {
+            problems.push(format!("The certificate of {name} has expired."));
+        }
+        Some(expires) if expires.since(now) < CERTIFICATE_SHORT => {
+            problems.push(format!(
+                "The certificate of {name} expires soon and was not renewed; its log says why."
+            ));
+        }
+        Some(_) | None => {}
+    }
+    problems
+}
+
+/// Hearts and routers that are down, and a cluster without a working router.
+fn problems_of_nodes(nodes: &[Node]) -> Vec<String> {
+    let works = |node: &&Node, role| node.description.roles.contains(&role);
+    let is_down = |node: &&Node| node.state == NodeState::Down;
+    let mut problems: Vec<String> = nodes
+        .iter()
+        .filter(|node| works(node, Role::Heart) || works(node, Role::Router))
+        .filter(is_down)
+        .map(|node| {
+            format!(
+                "Node {0} ({1}) is down: it has stopped reporting. Run `systemctl start paasmaker` there, or `pm node remove {0}` if it is gone for good.",
+                node.id, node.description.name
+            )
+        })
+        .collect();
+    let mut routers = nodes
+        .iter()
+        .filter(|node| works(node, Role::Router))
+        .peekable();
+    if routers.peek().is_some() && routers.all(|node| is_down(&node)) {
+        problems.push("No router runs: no application can be reached.".to_owned());
+    }
+    problems
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pacemaker_that_is_too_old_is_told_what_to_do_and_nothing_else() {
+        let member = MemberView {
+            node: NodeId(3),
+            name: "three".to_owned(),
+            api: "https://10.0.0.3:4250".to_owned(),
+            part: MemberPart::Voter,
+            is_leader: false,
+            is_reachable: false,
+            lag: None,
+            disk_available: None,
+            certificate_expires: None,
+            release: None,
+            known_release: Some(ProtocolVersion::FIRST),
+            clock_ahead_ms: None,
+            cannot_reach: None,
+        };
+
+        let problems = |in_force| problems_of_member(&member, in_force, Timestamp(0));
+
+        let silent = "Node 3 (three) does not answer at https://10.0.0.3:4250.";
+        assert_eq!(problems(ProtocolVersion::FIRST), [silent]);
+        let [problem] = &problems(ProtocolVersion::SECOND)[..] else {
+            panic!("one thing is wrong");
+        };
+        assert!(problem.contains("install the new pm there"), "{problem}");
+    }
+}

@@ -1,0 +1,188 @@
+//! The duty that measures the instance types with `scale`, and changes their quantities as the core decides.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::api::statistics::{NodeSeries, SeriesOf, StatisticsQuery};
+use common::id::{ApplicationId, InstanceTypeName};
+use common::node::{Node, NodeState};
+use common::statistics::{Subject, Window};
+use common::time::Span;
+use futures_util::future::join_all;
+use pacemaker_client::Connections;
+use pacemaker_client::tls::wall_clock;
+use pacemaker_core::State;
+use pacemaker_core::applications::autoscale::{Demand, ScaledType, Scaler, WINDOW};
+use pacemaker_core::command::Command;
+
+use super::runner::{AttemptOutcome, Duty};
+use crate::consensus::replica::Replica;
+use crate::monitoring::statistics::{MergedStatistics, Rounds, Subjects, point};
+use crate::raft::Proposer;
+
+/// The time between two decisions, and the longest wait for a `url`.
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// The longest response of a `url`: a number, and perhaps a line ending.
+const NUMBER_MAX_BYTES: usize = 32;
+
+/// The share of a node's memory that new instances may fill, in percent. The rest is for deployments and bursts.
+const MEMORY_PERCENT: u64 = 85;
+
+/// The memory assumed for an instance that has neither a limit nor a larger measurement.
+const MEMORY_LEAST_BYTES: u64 = 32 << 20;
+
+/// Scales instance types.
+#[derive(Clone, Debug)]
+pub(crate) struct Autoscaling {
+    pub(crate) proposer: Proposer,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) statistics: Arc<Rounds>,
+}
+
+type Scalers = BTreeMap<(ApplicationId, InstanceTypeName), Scaler>;
+
+impl Duty for Autoscaling {
+    type Key = ();
+    type Task = Scalers;
+
+    const LOOK_PAUSE: Duration = INTERVAL;
+
+    fn due(&mut self, state: &State) -> Vec<((), Scalers)> {
+        Vec::from_iter((!state.scaled_types().is_empty()).then(Default::default))
+    }
+
+    async fn attempt(&self, scalers: &mut Scalers) -> AttemptOutcome {
+        let (types, mut nodes) = self
+            .replica
+            .read(|state| (state.scaled_types(), state.nodes()));
+        if types.is_empty() {
+            return AttemptOutcome::Done;
+        }
+        nodes.retain(|node| matches!(node.state, NodeState::Active | NodeState::Draining));
+        let backlogs = join_all(types.iter().map(backlog));
+        let (measured, backlogs) =
+            tokio::join!(self.measure(Some(SeriesOf::InstanceType), &nodes), backlogs);
+        let mut before = std::mem::take(scalers);
+        let mut machines = None;
+        for (scaled, backlog) in types.iter().zip(backlogs) {
+            let key = (scaled.application, scaled.name.clone());
+            let scaler = scalers
+                .entry(key)
+                .or_insert_with_key(|key| before.remove(key).unwrap_or_default());
+            let (demand, memory) = demand(scaled, &measured, backlog);
+            let Some(decision) = scaler.decide(scaled, demand, self.replica.now()) else {
+                continue;
+            };
+            if machines.is_none() {
+                machines = Some(self.measure(None, &nodes).await.nodes.clone());
+            }
+            let machines = machines.get_or_insert_default();
+            let wanted = decision
+                .0
+                .min(scaled.scale.max)
+                .saturating_sub(scaled.running);
+            let room = take_room(machines, scaled, memory, wanted);
+            if let Some(command) = self
+                .replica
+                .read(|state| state.autoscale(scaled, decision.0, decision.1, room))
+            {
+                tracing::info!(application = %command.application, instance_type = %command.instance_type, quantity = command.quantity, reason = command.reason, "scaling an instance type");
+                // The next round decides again.
+                if let outcome @ (Err(_) | Ok(Err(_))) =
+                    self.proposer.propose(Command::Autoscale(command)).await
+                {
+                    tracing::debug!(?outcome, "could not scale an instance type");
+                }
+            }
+        }
+        AttemptOutcome::RetryAfter(INTERVAL)
+    }
+}
+
+impl Autoscaling {
+    async fn measure(&self, by: Option<SeriesOf>, nodes: &[Node]) -> Arc<MergedStatistics> {
+        let seconds = Some(WINDOW.duration().as_secs());
+        let query = StatisticsQuery {
+            last: seconds,
+            step: seconds,
+            ..StatisticsQuery::default()
+        };
+        let subjects = Subjects {
+            window: Window::of(&query, wall_clock()),
+            by,
+            application: None,
+        };
+        self.statistics.ask(subjects, nodes.to_vec()).await
+    }
+}
+
+/// The demand on a type, and the memory that one more instance needs.
+fn demand(scaled: &ScaledType, measured: &MergedStatistics, backlog: Option<u64>) -> (Demand, u64) {
+    let subject = Subject {
+        application: scaled.application,
+        instance_type: Some(scaled.name.clone()),
+        version: None,
+        instance: None,
+    };
+    let amount = measured
+        .applications
+        .get(&subject)
+        .and_then(|steps| steps.values().next());
+    let seconds = WINDOW.duration().as_secs();
+    let point = amount
+        .map(|amount| point(amount, seconds))
+        .unwrap_or_default();
+    let demand = Demand {
+        requests: point.requests / seconds,
+        latency: Span(point.p95_us.unwrap_or(0) / 1000),
+        cpu_milli: point.cpu_milli,
+        backlog: backlog.unwrap_or(0),
+        is_partial: !measured.silent.is_empty() || scaled.scale.url.is_some() && backlog.is_none(),
+    };
+    let memory = scaled
+        .memory
+        .unwrap_or_else(|| point.memory / u64::from(scaled.running.max(1)));
+    (demand, memory.max(MEMORY_LEAST_BYTES))
+}
+
+/// Reserves memory for up to `wanted` instances, so that no other type counts on it. Returns how many fit.
+fn take_room(machines: &mut [NodeSeries], scaled: &ScaledType, memory: u64, wanted: u32) -> u32 {
+    let mut left = u64::from(wanted);
+    for machine in machines
+        .iter_mut()
+        .filter(|machine| scaled.nodes.contains(&machine.node))
+    {
+        if let Some(point) = machine.points.first_mut().filter(|point| point.memory > 0) {
+            let free = (machine.memory_size / 100 * MEMORY_PERCENT).saturating_sub(point.memory);
+            let taken = left.min(free / memory);
+            point.memory += taken * memory;
+            left -= taken;
+        }
+    }
+    wanted - u32::try_from(left).unwrap_or(wanted)
+}
+
+/// The number that the `url` of a type returns; none without one, or without a valid response.
+async fn backlog(scaled: &ScaledType) -> Option<u64> {
+    let (path, (address, host)) = scaled.scale.url.as_ref().zip(scaled.site.as_ref())?;
+    let client = Connections::plain().ok()?;
+    let request = client
+        .get(format!("http://{address}{path}"))
+        .header(http::header::HOST, host)
+        .timeout(INTERVAL);
+    let body = async {
+        let (mut response, mut body) = (request.send().await?.error_for_status()?, Vec::new());
+        while let Some(piece) = response
+            .chunk()
+            .await?
+            .filter(|_| body.len() <= NUMBER_MAX_BYTES)
+        {
+            body.extend(piece);
+        }
+        Ok::<_, reqwest::Error>(body)
+    };
+    let body = body.await.inspect_err(|error| tracing::debug!(application = %scaled.application, %error, "could not ask for the number of waiting tasks"));
+    std::str::from_utf8(&body.ok()?).ok()?.trim().parse().ok()
+}

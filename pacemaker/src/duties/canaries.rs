@@ -1,0 +1,103 @@
+//! The duty that compares each release that has a weight with the current one, and rolls it back if it is worse.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::api::statistics::{SeriesOf, StatisticsQuery};
+use common::id::ApplicationId;
+use common::node::NodeState;
+use common::statistics::{Amount, Subject, Window};
+use pacemaker_client::tls::wall_clock;
+use pacemaker_core::State;
+use pacemaker_core::applications::weights::{WINDOW, regression};
+use pacemaker_core::command::{Command, FailTrial};
+use pacemaker_core::records::rules::Trial;
+
+use super::runner::{AttemptOutcome, Duty, propose_as_platform};
+use crate::consensus::replica::Replica;
+use crate::monitoring::statistics::{Rounds, Subjects, point};
+use crate::raft::Proposer;
+
+/// The time between two comparisons.
+const INTERVAL: Duration = Duration::from_secs(3);
+
+/// Statistics end up to this many seconds ago.
+const STATISTICS_LAG: u64 = 2;
+
+/// Watches releases with a weight.
+#[derive(Clone, Debug)]
+pub(crate) struct Trials {
+    pub(crate) proposer: Proposer,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) statistics: Arc<Rounds>,
+}
+
+impl Duty for Trials {
+    type Key = ApplicationId;
+    type Task = ApplicationId;
+
+    const LOOK_PAUSE: Duration = INTERVAL;
+
+    fn due(&mut self, state: &State) -> Vec<(ApplicationId, ApplicationId)> {
+        let all = state.applications().values();
+        all.filter(|one| one.rules.trial.is_some())
+            .map(|one| (one.id, one.id))
+            .collect()
+    }
+
+    async fn attempt(&self, &mut application: &mut ApplicationId) -> AttemptOutcome {
+        if let Some((trial, crashes)) = self.replica.read(|state| state.trial(application))
+            && let Some(reason) = self.compare(application, trial).await.or(crashes)
+        {
+            tracing::info!(%application, version = %trial.version, reason, "rolling back a release with a weight");
+            let command = Command::FailTrial(FailTrial {
+                application,
+                trial,
+                reason,
+            });
+            if let Err(error) = propose_as_platform(&self.proposer, command).await {
+                tracing::warn!(%application, error, "could not roll back a release with a weight: comparing again");
+            }
+        }
+        AttemptOutcome::Done
+    }
+}
+
+impl Trials {
+    /// Compares the requests since the release got its weight, so that an earlier trial does not count.
+    async fn compare(&self, application: ApplicationId, trial: Trial) -> Option<String> {
+        let age = self.replica.now().since(trial.since).min(WINDOW);
+        let seconds = age
+            .duration()
+            .as_secs()
+            .checked_sub(STATISTICS_LAG)
+            .filter(|seconds| *seconds > 0)?;
+        let query = StatisticsQuery {
+            last: Some(seconds),
+            step: Some(1),
+            ..StatisticsQuery::default()
+        };
+        let subjects = Subjects {
+            window: Window::of(&query, wall_clock()),
+            by: Some(SeriesOf::Version),
+            application: Some(application),
+        };
+        let mut nodes = self.replica.read(State::nodes);
+        nodes.retain(|node| matches!(node.state, NodeState::Active | NodeState::Draining));
+        let measured = self.statistics.ask(subjects, nodes).await;
+        let [new, current] = [trial.version, trial.baseline].map(|version| {
+            let subject = Subject {
+                application,
+                instance_type: None,
+                version: Some(version),
+                instance: None,
+            };
+            let mut sum = Amount::default();
+            for (_, amount) in measured.applications.get(&subject).into_iter().flatten() {
+                sum.then(amount);
+            }
+            point(&sum, seconds)
+        });
+        regression(&new, &current)
+    }
+}

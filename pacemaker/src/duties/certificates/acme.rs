@@ -1,0 +1,253 @@
+//! Gets certificates from an authority with ACME (RFC 8555).
+//!
+//! Routers answer its challenges over HTTP on their own, with the account's thumbprint; for wildcards, it checks the
+//! DNS.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use common::secret::Secret;
+use instant_acme::{
+    Account, AccountCredentials, AuthorizationStatus, CertificateIdentifier, ChallengeType,
+    ExternalAccountKey, Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem, RetryPolicy,
+};
+use pacemaker_core::records::certificates::Acme;
+use rcgen::{CertificateParams, DistinguishedName, KeyPair};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+
+use super::dns::{DnsEditor, Record};
+use super::http::Http;
+use super::pem::{self, PemError, Read};
+
+/// How long an authority may take to check and to sign: some put requests into a queue.
+const PATIENCE: RetryPolicy = RetryPolicy::new().timeout(Duration::from_secs(120));
+
+/// Why there is no certificate.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AcmeError {
+    #[error("could not reach the authority")]
+    Reach(#[from] reqwest::Error),
+    #[error("the authority says: {}", said(.0))]
+    Refused(Problem),
+    #[error(transparent)]
+    Protocol(instant_acme::Error),
+    #[error("the authority does not offer to check the name {0}")]
+    NoChallenge(&'static str),
+    #[error(transparent)]
+    Dns(#[from] std::io::Error),
+    #[error("could not create the signing request")]
+    Request(#[from] rcgen::Error),
+    #[error("the authority's certificate cannot be used")]
+    Signed(#[from] PemError),
+    #[error("the cluster's account is damaged: create another with `pm domain cert authority`")]
+    Account(#[from] serde_json::Error),
+    #[error(
+        "the customer's key is not valid base64url: set it again with `pm domain cert authority`"
+    )]
+    CustomerKey,
+}
+
+impl From<instant_acme::Error> for AcmeError {
+    fn from(error: instant_acme::Error) -> Self {
+        match error {
+            instant_acme::Error::Api(problem) => Self::Refused(problem),
+            error => Self::Protocol(error),
+        }
+    }
+}
+
+impl AcmeError {
+    /// True if the authority has reported a rate limit.
+    pub(super) fn is_limit(&self) -> bool {
+        let Self::Refused(problem) = self else {
+            return false;
+        };
+        let kind = problem.r#type.as_deref().unwrap_or_default();
+        kind.ends_with(":rateLimited")
+    }
+
+    /// True if the authority cannot be reached or has a problem of its own, which says nothing about the hostname.
+    pub(super) fn is_away(&self) -> bool {
+        match self {
+            Self::Reach(_) => true,
+            // A proxy in front of it answers without JSON.
+            Self::Protocol(error) => matches!(
+                error,
+                instant_acme::Error::Other(_) | instant_acme::Error::Json(_)
+            ),
+            Self::Refused(problem) => problem.status.is_some_and(|status| status >= 500),
+            Self::NoChallenge(_)
+            | Self::Dns(_)
+            | Self::Request(_)
+            | Self::Signed(_)
+            | Self::Account(_)
+            | Self::CustomerKey => false,
+        }
+    }
+}
+
+/// Decodes a customer's key from the text that authorities show, with or without padding.
+pub(crate) fn read_customer_key(text: &str) -> Option<Vec<u8>> {
+    let text = text.trim().trim_end_matches('=');
+    let text = text.replace('+', "-").replace('/', "_");
+    let key = URL_SAFE_NO_PAD.decode(text).ok()?;
+    (!key.is_empty()).then_some(key)
+}
+
+/// The problem in the authority's own words; a certificate for one name has only one problem.
+fn said(problem: &Problem) -> String {
+    let kind = || problem.r#type.clone();
+    let detail = problem.detail.clone().or_else(kind);
+    detail.unwrap_or_else(|| "no reason given".to_owned())
+}
+
+/// Creates an account. Returns it in the form that is sealed, and its thumbprint.
+pub(super) async fn create_account(
+    acme: &Acme,
+    customer_key: Option<&Secret>,
+) -> Result<(String, String), AcmeError> {
+    let mut customer = None;
+    if let (Some(known), Some(key)) = (&acme.customer, customer_key) {
+        let key = read_customer_key(key.reveal()).ok_or(AcmeError::CustomerKey)?;
+        customer = Some(ExternalAccountKey::new(known.key_id.clone(), &key));
+    }
+    let contact = acme.email.as_ref().map(|email| format!("mailto:{email}"));
+    let contact: Vec<&str> = contact.iter().map(String::as_str).collect();
+    let new = NewAccount {
+        contact: &contact,
+        // Choosing the authority means agreeing: the command says so.
+        terms_of_service_agreed: true,
+        only_return_existing: false,
+    };
+    let builder = Account::builder_with_http(Box::new(Http::new(acme.roots.as_deref())?));
+    let created = builder.create(&new, acme.directory.clone(), customer.as_ref());
+    let (account, credentials) = created.await?;
+    let thumbprint = account.key_thumbprint().to_owned();
+    Ok((serde_json::to_string(&credentials)?, thumbprint))
+}
+
+/// Opens the cluster's account.
+pub(super) async fn open_account(http: &Http, credentials: &Secret) -> Result<Account, AcmeError> {
+    let credentials: AccountCredentials = serde_json::from_str(credentials.reveal())?;
+    Ok(Account::builder_with_http(Box::new(http.clone()))
+        .from_credentials(credentials)
+        .await?)
+}
+
+/// The ID by which an authority knows the first certificate of a chain (RFC 9773).
+pub(super) fn certificate_id(chain: &str) -> Option<CertificateIdentifier<'static>> {
+    let certificate = CertificateDer::from_pem_slice(chain.as_bytes()).ok()?;
+    CertificateIdentifier::try_from(&certificate)
+        .ok()
+        .map(CertificateIdentifier::into_owned)
+}
+
+/// Orders a certificate. Naming the one that it replaces can exempt it from rate limits.
+async fn order(account: &Account, name: &str, replaces: Option<&str>) -> Result<Order, AcmeError> {
+    let identifiers = [Identifier::Dns(name.to_owned())];
+    if let Some(id) = replaces.and_then(certificate_id) {
+        match account
+            .new_order(&NewOrder::new(&identifiers).replaces(id))
+            .await
+            .map_err(AcmeError::from)
+        {
+            // The authority does not support it, or counts an earlier attempt as the replacement.
+            Err(error) if !error.is_limit() => {
+                tracing::debug!(hostname = name, %error, "ordering without `replaces`");
+            }
+            ordered => return ordered,
+        }
+    }
+    Ok(account.new_order(&NewOrder::new(&identifiers)).await?)
+}
+
+/// Gets a certificate for one hostname, or with `dns` for a wildcard. `replaces` is the chain of its present one.
+pub(super) async fn obtain(
+    account: &Account,
+    name: &str,
+    replaces: Option<&str>,
+    dns: Option<&DnsEditor>,
+) -> Result<Read, AcmeError> {
+    let mut order = order(account, name, replaces).await?;
+    let mut record = None;
+    let looked = match show(&mut order, name, dns, &mut record).await {
+        Ok(()) => order.poll_ready(&PATIENCE).await.map_err(AcmeError::from),
+        Err(error) => Err(error),
+    };
+    if let Some((dns, record)) = dns.zip(record) {
+        dns.remove(&record).await;
+    }
+    if looked? != OrderStatus::Ready {
+        return Err(refusal(&mut order).await?);
+    }
+    let key = KeyPair::generate()?;
+    let mut parameters = CertificateParams::new([name.to_owned()])?;
+    parameters.distinguished_name = DistinguishedName::new();
+    let request = parameters.serialize_request(&key)?;
+    order.finalize_csr(request.der()).await?;
+    let chain = order.poll_certificate(&PATIENCE).await?;
+    Ok(pem::read(&chain, &key.serialize_pem())?)
+}
+
+/// Asks the authority to check who controls the name.
+async fn show(
+    order: &mut Order,
+    name: &str,
+    dns: Option<&DnsEditor>,
+    record: &mut Option<Record>,
+) -> Result<(), AcmeError> {
+    let wildcard = name.strip_prefix("*.");
+    let (kind, where_) = match wildcard {
+        Some(_) => (ChallengeType::Dns01, "in the DNS"),
+        None => (ChallengeType::Http01, "on port 80"),
+    };
+    let mut authorizations = order.authorizations();
+    while let Some(authorization) = authorizations.next().await {
+        let mut authorization = authorization?;
+        if authorization.status == AuthorizationStatus::Valid {
+            continue;
+        }
+        let challenge = authorization.challenge(kind.clone());
+        let mut challenge = challenge.ok_or(AcmeError::NoChallenge(where_))?;
+        if let Some((dns, domain)) = dns.zip(wildcard) {
+            let value = challenge.key_authorization().dns_value();
+            dns.add(record.insert(Record::challenge(domain, &value)))
+                .await?;
+        }
+        challenge.set_ready().await?;
+    }
+    Ok(())
+}
+
+/// Why the authority refused.
+async fn refusal(order: &mut Order) -> Result<AcmeError, AcmeError> {
+    let mut authorizations = order.authorizations();
+    while let Some(authorization) = authorizations.next().await {
+        let mut authorization = authorization?;
+        let state = authorization.refresh().await?;
+        let mut errors = state.challenges.iter();
+        if let Some(problem) = errors.find_map(|challenge| challenge.error.clone()) {
+            return Ok(AcmeError::Refused(problem));
+        }
+    }
+    let silent = "the authority refused the order without a reason";
+    Ok(AcmeError::Protocol(instant_acme::Error::Str(silent)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn customer_keys_are_read_as_authorities_show_them() {
+        let key = Some(vec![0xfb, 0xff, 0x01, 0x02]);
+        for text in ["-_8BAg", "-_8BAg==", "+/8BAg==", " -_8BAg\n"] {
+            assert_eq!(read_customer_key(text), key, "{text}");
+        }
+        for text in ["", "=", "a key", "-_8BAgé"] {
+            assert_eq!(read_customer_key(text), None, "{text}");
+        }
+    }
+}

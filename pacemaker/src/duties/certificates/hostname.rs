@@ -1,0 +1,378 @@
+//! Gets the certificate of one hostname.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use common::secret::Secret;
+use common::time::{Span, Timestamp};
+use host::error_chain;
+use pacemaker_client::tls::wall_clock;
+use pacemaker_core::certificates::DueCertificate;
+use pacemaker_core::command::{Command, KeepCertificate, NoteCertificateFailure};
+use pacemaker_core::records::certificates::{Acme, Authority, OwnAuthority};
+use tokio::time::timeout;
+
+use super::dns::DnsEditor;
+use super::http::Http;
+use super::lookup::{LookupResult, Resolution, look};
+use super::pem::Read;
+use super::sealed::{KEY, known};
+use super::{ACCOUNT, CertificateKeeper, acme, limits, own};
+
+/// The pauses after each refusal, in minutes. Not a `Backoff`: doubling from a minute would exceed the five failures of
+/// a name per hour that Let's Encrypt allows.
+const PAUSES: [u64; 5] = [1, 15, 60, 6 * 60, 12 * 60];
+/// The shortest pause for a certificate that expires soon.
+const PAUSE_LEAST: Span = Span::seconds(15 * 60);
+/// The pause if an authority cannot be reached, or has a problem of its own.
+const AWAY_PAUSE: Span = Span::seconds(5 * 60);
+/// The longest time for the authority and the DNS together.
+const PATIENCE: Duration = Duration::from_secs(600);
+
+/// Why a hostname got no certificate.
+struct IssueFailure {
+    why: String,
+    reason: Reason,
+}
+
+/// What to do after a failure.
+enum Reason {
+    /// Wait longer each time.
+    Refusal,
+    /// Wait because of the authority's rate limit.
+    Limit(Span),
+    /// Wait because the authority does not answer, or has a problem of its own.
+    Away(Span),
+    /// Wait this long, because the new certificate would otherwise be renewed at once.
+    Short(Span),
+}
+
+/// Whether an authority would find a router at a hostname.
+enum DnsStatus {
+    Open,
+    /// Nothing answers from here. From outside, a router may still be reachable.
+    Unreachable,
+    /// Asking the authority is useless, for this reason.
+    Closed(String),
+}
+
+impl From<String> for IssueFailure {
+    fn from(why: String) -> Self {
+        Self {
+            why,
+            reason: Reason::Refusal,
+        }
+    }
+}
+
+impl CertificateKeeper {
+    /// Gets the certificate of a hostname, or records why that failed. Returns false if the hostname must be looked up
+    /// again.
+    pub(super) async fn see_to(&self, name: &str) -> bool {
+        let now = wall_clock();
+        let (authority, due) = self.context.replica.read(|state| {
+            let authority = state.certificates().authority.clone();
+            (authority, state.due_certificate(name, now))
+        });
+        let (Some(authority), Some(due)) = (authority, due) else {
+            return true;
+        };
+        let Ok(_place) = self.places.acquire().await else {
+            return true;
+        };
+        if let Some(until) = self.quiet_until(&authority, now) {
+            self.postpone(name, until).await;
+            return true;
+        }
+        let way = match &authority {
+            Authority::Own(_) => DnsStatus::Open,
+            Authority::Acme(acme) => self.way(acme, name).await,
+        };
+        match way {
+            DnsStatus::Open => self.obtain(&authority, &due, false).await,
+            DnsStatus::Unreachable if due.paused_until.is_none() => {
+                self.obtain(&authority, &due, true).await;
+            }
+            // The authority's last answer is still the reason.
+            DnsStatus::Unreachable => return false,
+            DnsStatus::Closed(why) => {
+                self.note_lookup(name, why, due.paused_until).await;
+                return false;
+            }
+        }
+        true
+    }
+
+    fn quiet_until(&self, authority: &Authority, now: Timestamp) -> Option<Timestamp> {
+        self.limits().quiet_until(&authority.name(), now)
+    }
+
+    /// Postpones a hostname together with all others. What the authority said about it before is kept.
+    async fn postpone(&self, name: &str, until: Timestamp) {
+        let said = self.context.replica.read(|state| {
+            let failure = state.certificates().failures.get(name);
+            failure.map(|failure| failure.why.clone())
+        });
+        let why = said.unwrap_or_else(|| "the authority's rate limit was reached".to_owned());
+        self.note(NoteCertificateFailure {
+            name: name.to_owned(),
+            why,
+            again: until,
+            is_refusal: false,
+            is_unreachable: false,
+        })
+        .await;
+    }
+
+    /// Whether the authority would find a router of this cluster.
+    async fn way(&self, acme: &Acme, name: &str) -> DnsStatus {
+        if name.starts_with("*.") {
+            // For wildcards, it checks the DNS.
+            let missing = DnsEditor::of(name, &self.context).err();
+            return missing.map_or(DnsStatus::Open, DnsStatus::Closed);
+        }
+        let (found, routers) = self.look(name, acme.port).await;
+        let thumbprint = acme.account.as_ref().map(|account| &account.thumbprint);
+        match &found.leads {
+            Resolution::Here(known) if known.as_ref() != thumbprint => DnsStatus::Closed(
+                "the routers have not received the account at the authority yet".to_owned(),
+            ),
+            Resolution::Here(_) => DnsStatus::Open,
+            Resolution::Unreachable => DnsStatus::Unreachable,
+            Resolution::Unknown | Resolution::Elsewhere => {
+                let missing = found.missing(name, acme.port, &routers);
+                missing.map_or(DnsStatus::Open, DnsStatus::Closed)
+            }
+        }
+    }
+
+    /// Looks a hostname up; also returns the routers' addresses.
+    async fn look(&self, name: &str, port: u16) -> (LookupResult, Vec<IpAddr>) {
+        let (cluster, routers) = self.context.replica.read(|state| {
+            let cluster = state.cluster().map(|(id, _)| id.to_owned());
+            (cluster.unwrap_or_default(), state.router_addresses())
+        });
+        (look(name, port, &cluster).await, routers)
+    }
+
+    /// Records why a hostname is waiting, but only once, because it is looked up again and again. The authority's
+    /// pause continues.
+    pub(super) async fn note_lookup(
+        &self,
+        name: &str,
+        why: String,
+        paused_until: Option<Timestamp>,
+    ) {
+        let is_known = self.context.replica.read(|state| {
+            let failure = state.certificates().failures.get(name);
+            failure.is_some_and(|failure| failure.why == why)
+        });
+        if !is_known {
+            tracing::info!(
+                hostname = name,
+                why,
+                "cannot get a certificate for a hostname yet"
+            );
+            self.note(NoteCertificateFailure {
+                name: name.to_owned(),
+                why,
+                again: paused_until.unwrap_or_else(wall_clock),
+                is_refusal: false,
+                is_unreachable: paused_until.is_some(),
+            })
+            .await;
+        }
+    }
+
+    async fn obtain(&self, authority: &Authority, due: &DueCertificate, is_unreachable: bool) {
+        let name = &due.name;
+        let signed = match authority {
+            Authority::Own(own) => self.sign(own, name),
+            Authority::Acme(acme) => match timeout(PATIENCE, self.ask(acme, name)).await {
+                Ok(signed) => signed,
+                Err(_) => Err("the authority or the DNS took too long".to_owned().into()),
+            },
+        };
+        let kept = match signed {
+            Ok(signed) => self.keep(authority, name, signed).await,
+            Err(refused) => Err(refused),
+        };
+        let Err(IssueFailure { why, reason }) = kept else {
+            self.limits().clear();
+            return;
+        };
+        tracing::warn!(
+            hostname = name,
+            why,
+            "could not get a certificate for a hostname"
+        );
+        let now = wall_clock();
+        let is_refusal = matches!(reason, Reason::Refusal);
+        let pause = match reason {
+            Reason::Refusal => {
+                self.limits().clear();
+                let ends = due.ends.filter(|ends| now < *ends);
+                pause_after(due.failures, ends.map(|ends| ends.since(now)))
+            }
+            Reason::Limit(pause) => {
+                self.limits()
+                    .refuse(&authority.name(), name, now.after(pause.min(limits::PAUSE)));
+                pause
+            }
+            Reason::Away(pause) | Reason::Short(pause) => pause,
+        };
+        self.note(NoteCertificateFailure {
+            name: name.clone(),
+            why,
+            again: now.after(pause),
+            is_refusal,
+            is_unreachable: is_refusal && is_unreachable,
+        })
+        .await;
+    }
+
+    /// Records a certificate that an authority has signed.
+    async fn keep(
+        &self,
+        authority: &Authority,
+        name: &str,
+        signed: Read,
+    ) -> Result<(), IssueFailure> {
+        let (from, until) = (signed.from, signed.until);
+        tracing::info!(hostname = name, %until, "got a new certificate for a hostname");
+        let certificate = known(&self.context.sealer, signed, Some(authority.name()));
+        let at = wall_clock();
+        let keep = Command::KeepCertificate(KeepCertificate { certificate, at });
+        let kept = self.propose(keep).await;
+        kept.map_err(|rejection| IssueFailure::from(rejection.message))?;
+        let now = wall_clock();
+        let is_due_again = self.context.replica.read(|state| {
+            state.certificates().authority.as_ref() == Some(authority)
+                && state.due_certificate(name, now).is_some()
+        });
+        if is_due_again {
+            let pause = Span(until.since(from).0 / 8);
+            let longest = Span::seconds(60 * PAUSES[PAUSES.len() - 1]);
+            return Err(IssueFailure {
+                why: format!(
+                    "its new certificate expires at {until}, but this machine's clock says {now}: check the clock"
+                ),
+                reason: Reason::Short(pause.min(longest)),
+            });
+        }
+        Ok(())
+    }
+
+    fn sign(&self, authority: &OwnAuthority, name: &str) -> Result<Read, IssueFailure> {
+        let key = self.context.sealer.open(KEY, &authority.key.0);
+        let key = key.map_err(|error| error.to_string())?;
+        let names = self.own_names(name);
+        let signed = own::sign(&authority.certificate, &key, &names, wall_clock());
+        signed.map_err(|error| error.to_string().into())
+    }
+
+    /// A client for the authority, and the credentials of the cluster's account there.
+    pub(super) fn access(&self, acme: &Acme) -> Result<(Http, Secret), String> {
+        let account = acme
+            .account
+            .as_ref()
+            .ok_or("the cluster has no account at the authority")?;
+        let opened = self.context.sealer.open(ACCOUNT, &account.credentials.0);
+        let credentials = Secret::new(opened.map_err(|error| error.to_string())?);
+        Ok((
+            Http::new(acme.roots.as_deref()).map_err(|error| error_chain(&error))?,
+            credentials,
+        ))
+    }
+
+    async fn ask(&self, acme: &Acme, name: &str) -> Result<Read, IssueFailure> {
+        let (http, credentials) = self.access(acme)?;
+        let present = self
+            .context
+            .replica
+            .read(|state| Some(state.certificates().signed_for(name)?.chain.clone()));
+        let dns = name
+            .starts_with("*.")
+            .then(|| DnsEditor::of(name, &self.context));
+        let dns = dns.transpose()?;
+        let signed = async {
+            let account = acme::open_account(&http, &credentials).await?;
+            acme::obtain(&account, name, present.as_deref(), dns.as_ref()).await
+        };
+        let signed = signed.await;
+        let pause = |usual| http.retry_after().map_or(usual, limits::within_bounds);
+        signed.map_err(|error| IssueFailure {
+            why: error_chain(&error),
+            reason: match &error {
+                error if error.is_limit() => Reason::Limit(pause(limits::PAUSE)),
+                error if error.is_away() => Reason::Away(pause(AWAY_PAUSE)),
+                _ => Reason::Refusal,
+            },
+        })
+    }
+
+    /// The names for the cluster's own authority, which also signs for the versions behind a generated hostname.
+    fn own_names(&self, name: &str) -> BTreeSet<String> {
+        let hostname = self.context.replica.read(|state| {
+            let hostname = state.cluster().map(|(_, hostname)| hostname.to_owned());
+            hostname.unwrap_or_default()
+        });
+        let is_generated = name.ends_with(&format!(".{hostname}")) && !name.starts_with("*.");
+        let versions = is_generated.then(|| format!("*.{name}"));
+        versions.into_iter().chain([name.to_owned()]).collect()
+    }
+
+    async fn note(&self, failure: NoteCertificateFailure) {
+        let noted = self.propose(Command::NoteCertificateFailure(failure)).await;
+        if let Err(rejection) = noted {
+            tracing::warn!(%rejection, "could not record why a hostname has no certificate");
+        }
+    }
+}
+
+/// How long to wait after an authority has refused once more. If the hostname's certificate expires soon, the
+/// authority is asked more often.
+fn pause_after(failures: u32, left: Option<Span>) -> Span {
+    let place = usize::try_from(failures).unwrap_or(usize::MAX);
+    let usual = Span::seconds(60 * PAUSES[place.min(PAUSES.len() - 1)]);
+    left.map_or(usual, |left| usual.min(Span(left.0 / 8).max(PAUSE_LEAST)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn authority_that_refuses_for_a_week_is_asked_seldom_and_soon_after_it_agrees() {
+        let (hour, week) = (Span::seconds(3600), Span::seconds(7 * 24 * 3600));
+        let (mut now, mut asked) = (Timestamp(0), Vec::new());
+        while now.0 < week.0 {
+            asked.push(now);
+            let failures = u32::try_from(asked.len() - 1).unwrap();
+            now = now.after(pause_after(failures, None));
+        }
+
+        let in_an_hour = |at: &Timestamp| {
+            asked
+                .iter()
+                .filter(|one| one.since(*at) < hour && *one >= at)
+                .count()
+        };
+        // Let's Encrypt allows five failures of a name per hour.
+        assert!(asked.iter().all(|at| in_an_hour(at) < 5), "{asked:?}");
+        assert!(asked.len() < 20, "{asked:?}");
+        // A certificate is first renewed when a third of its life is left.
+        assert!(now.since(Timestamp(week.0)) <= Span::seconds(12 * 3600));
+    }
+
+    #[test]
+    fn pause_is_short_for_a_certificate_that_ends_soon() {
+        let pause = |hours_left: u64| pause_after(9, Some(Span::seconds(hours_left * 3600)));
+
+        assert_eq!(pause(30 * 24), Span::seconds(12 * 3600));
+        assert_eq!(pause(8), Span::seconds(3600));
+        assert_eq!(pause(1), PAUSE_LEAST);
+        assert_eq!(pause_after(0, Some(Span(1))), Span::seconds(60));
+    }
+}

@@ -1,0 +1,76 @@
+//! Certificates in the state, with sealed keys, and for routers, with open ones.
+
+use common::certificate::{Certificate, Certificates};
+use common::secret::Secret;
+use pacemaker_core::State;
+use pacemaker_core::records::certificates::{Authority, ExternalAccount, KnownCertificate, Origin};
+use pacemaker_core::records::settings::Sealed;
+
+use super::pem::Read;
+use crate::auth::sealing::{OpenError, Sealer};
+
+/// The name under which keys of certificates are sealed.
+pub(super) const KEY: &str = "PM_CERTIFICATE";
+/// The name under which a customer's key is sealed.
+const CUSTOMER: &str = "PM_ACME_CUSTOMER";
+
+/// A certificate for the state. If there is no signer, it comes from an administrator.
+pub(crate) fn known(sealer: &Sealer, read: Read, signer: Option<String>) -> KnownCertificate {
+    KnownCertificate {
+        names: read.names,
+        chain: read.chain,
+        key: sealer.seal(KEY, read.key.reveal()),
+        from: read.from,
+        until: read.until,
+        origin: match signer {
+            Some(_) => Origin::Authority,
+            None => Origin::Administrator,
+        },
+        signer,
+        is_due_early: false,
+    }
+}
+
+/// Seals the key of the cluster's own authority.
+pub(crate) fn seal_key(sealer: &Sealer, key: &Secret) -> Sealed {
+    sealer.seal(KEY, key.reveal())
+}
+
+/// Seals the key of an authority's customer.
+pub(crate) fn seal_customer_key(sealer: &Sealer, key: &Secret) -> Sealed {
+    sealer.seal(CUSTOMER, key.reveal())
+}
+
+/// Opens the key with which the authority identifies its customer.
+pub(super) fn open_customer_key(
+    sealer: &Sealer,
+    customer: &ExternalAccount,
+) -> Result<Secret, OpenError> {
+    sealer.open(CUSTOMER, &customer.key.0).map(Secret::new)
+}
+
+/// The certificates for routers, with open keys.
+pub(crate) fn for_routers(state: &State, sealer: &Sealer) -> Certificates {
+    let certificates = state.certificates();
+    let thumbprint = match &certificates.authority {
+        Some(Authority::Acme(acme)) => acme.account.as_ref(),
+        Some(Authority::Own(_)) | None => None,
+    };
+    let open = |(names, one): (_, &KnownCertificate)| match sealer.open(KEY, &one.key.0) {
+        Ok(key) => Some(Certificate {
+            names,
+            chain: one.chain.clone(),
+            key: Secret::new(key),
+        }),
+        Err(error) => {
+            tracing::error!(names = ?one.names, %error, "could not open the key of a certificate: routers do not get it");
+            None
+        }
+    };
+    Certificates {
+        generation: certificates.generation,
+        tickets: sealer.router_secret(),
+        thumbprint: thumbprint.map(|account| account.thumbprint.clone()),
+        certificates: certificates.in_use().into_iter().filter_map(open).collect(),
+    }
+}

@@ -1,0 +1,392 @@
+//! Crons: records what is due, sends the requests, and starts the commands.
+//!
+//! ```text
+//! state, wall clock ──► CronPlanner ──► DecideCrons ──► the log ──► apply ──► granted runs
+//!                                    (only in this term)                        │
+//!     the log ◄── ReportCronRuns ◄── what came of it ◄── attempt ◄──────────────┘
+//!                 (whoever leads)                        (until SEND_WITHIN, while it leads)
+//! ```
+//! Every pacemaker runs this. While it leads, it asks the core what is due, records that in its own term, and makes an
+//! attempt for each run that the record grants. Attempts continue after the pacemaker has lost the leadership. If the
+//! state says that a run has ended in another way, its attempt is dropped.
+//!
+//! This module never decides what is due, never sends anything before it is recorded, and never sends anything for
+//! another pacemaker's record.
+//!
+//! Crons are not a [`Duty`](super::runner::Duty), whose tasks may be repeated and end with the leadership: a cron must not
+//! run twice, so each run is recorded before it starts, and continues under the next leader.
+
+mod attempt;
+mod choice;
+mod command;
+mod exchange;
+mod in_flight;
+mod redirect;
+mod reports;
+mod request;
+mod send_by;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::id::NodeId;
+use common::time::Timestamp;
+use pacemaker_core::command::{AbandonCronRuns, Command, DecideCrons, Outcome};
+use pacemaker_core::crons::CronPlanner;
+use pacemaker_core::records::crons::{CronDecision, CronGrant};
+use pacemaker_core::state::State;
+use tokio::time::Instant;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::crons::attempt::{Attempt, Caller};
+use super::crons::choice::Choice;
+use super::crons::in_flight::InFlight;
+use super::crons::send_by::SendBy;
+use crate::consensus::peer::Member;
+use crate::consensus::replica::Replica;
+use crate::context::ClusterContext;
+use crate::crash_point::{Crash, CrashPoint};
+use crate::monitoring::metrics::{CronLabel, Metrics};
+use crate::nodes::one_off::OneOffs;
+use crate::raft::{Proposer, Status};
+use crate::storage::blobs::CronLogs;
+use crate::wall_clock::WallClock;
+
+/// How long nothing starts after the beginning of a minute, so that a cron at 00:00 does not see yesterday's date:
+/// slots are minutes. `time(2)`, and most languages with it, lags behind by up to one tick of the kernel, which is 10
+/// ms at 100 Hz. The clocks of machines with NTP also differ by some milliseconds.
+const AFTER_MINUTE: Duration = Duration::from_millis(20);
+const MINUTE_MS: u64 = 60_000;
+/// The longest time between two passes, after which a change of the wall clock is noticed.
+const TICK_INTERVAL: Duration = Duration::from_millis(500);
+/// The pause after each pass. If many crons are due at once, they start over several passes, so that the API and the
+/// applications can run in between.
+const PAUSE: Duration = Duration::from_millis(20);
+/// A pacemaker that has been silent for this long will not report its runs.
+const GONE_AFTER: Duration = Duration::from_secs(30);
+/// The pause after a failed proposal, and before earlier runs are abandoned again.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// What the cron loop needs.
+#[derive(Debug)]
+pub(crate) struct CronParts {
+    pub(crate) proposer: Proposer,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) metrics: Metrics,
+    pub(crate) wall: WallClock,
+    pub(crate) logs: CronLogs,
+    pub(crate) context: ClusterContext,
+    pub(crate) one_offs: OneOffs,
+    pub(crate) crash: Crash,
+    /// Identifies this start of the process; random.
+    pub(crate) incarnation: String,
+}
+
+/// Runs until `shutdown`, and then until the current requests have ended, for some seconds at most. `sent` is dropped
+/// when nothing more will be sent: until then, this pacemaker must stay the leader.
+pub(crate) async fn run(parts: CronParts, shutdown: CancellationToken, sent: DropGuard) {
+    let caller = Caller {
+        wall: parts.wall,
+        choice: Choice::default(),
+        logs: parts.logs.clone(),
+        context: parts.context.clone(),
+        one_offs: parts.one_offs.clone(),
+        crash: parts.crash,
+    };
+    let (in_flight, reports) = InFlight::new(caller, parts.metrics.clone());
+    let telling = reports::tell(parts.proposer.clone(), reports);
+    let mut crons = CronLoop {
+        me: NodeId(parts.proposer.own()),
+        parts,
+        planner: CronPlanner::default(),
+        leading: None,
+        in_flight,
+        unsent: Arc::new(sent),
+    };
+    let working = async move {
+        if shutdown
+            .run_until_cancelled(crons.abandon())
+            .await
+            .is_some()
+        {
+            crons.work(&shutdown).await;
+        }
+        drop(crons.unsent);
+        crons.in_flight.end().await;
+    };
+    tokio::select! {
+        () = working => {}
+        () = telling => {}
+    }
+}
+
+#[derive(Debug)]
+struct CronLoop {
+    parts: CronParts,
+    me: NodeId,
+    planner: CronPlanner,
+    /// Set while this pacemaker leads and has caught up, with the time since when.
+    leading: Option<(Status, Instant)>,
+    in_flight: InFlight,
+    /// Each recorded request has a clone until it is sent.
+    unsent: Arc<DropGuard>,
+}
+
+impl CronLoop {
+    /// Abandons what this pacemaker was running before its process ended, because no other pacemaker can know the
+    /// results.
+    async fn abandon(&self) {
+        let proposer = &self.parts.proposer;
+        loop {
+            let key = format!("crons-abandoned-{}-{}", self.me, self.parts.incarnation);
+            let command =
+                Command::AbandonCronRuns(AbandonCronRuns { runner: self.me }).with_key(key);
+            let is_begun = match proposer.barrier().await {
+                Ok(()) => self.parts.replica.read(State::is_initialized),
+                Err(_) => false,
+            };
+            if is_begun {
+                match proposer.propose(command).await {
+                    Ok(Ok(_)) => return,
+                    Ok(Err(rejection)) => {
+                        tracing::warn!(%rejection, "could not abandon earlier cron runs");
+                    }
+                    Err(error) => {
+                        tracing::debug!(%error, "could not abandon earlier cron runs yet: trying again");
+                    }
+                }
+            }
+            tokio::time::sleep_until(Instant::now() + RETRY_PAUSE).await;
+        }
+    }
+
+    async fn work(&mut self, shutdown: &CancellationToken) {
+        let mut changes = self.parts.replica.cron_changes();
+        let mut deadline = Instant::now();
+        loop {
+            let status = self.parts.proposer.status();
+            tokio::select! {
+                biased;
+                () = shutdown.cancelled() => return,
+                () = self.parts.proposer.leadership_changed(status) => {}
+                () = self.in_flight.one_ended() => continue,
+                changed = changes.changed(), if status.is_leader || !self.in_flight.is_empty() => {
+                    if changed.is_err() {
+                        return;
+                    }
+                }
+                () = tokio::time::sleep_until(deadline) => {}
+            }
+            changes.mark_unchanged();
+            let now = self.parts.wall.now();
+            self.in_flight.compare(&self.parts.replica, self.me, now);
+            self.lead().await;
+            deadline = self.tick().await;
+            tokio::time::sleep_until(Instant::now() + PAUSE).await;
+        }
+    }
+
+    /// Notices when this pacemaker's leadership begins or ends.
+    async fn lead(&mut self) {
+        let status = self.parts.proposer.status();
+        if self.leading.is_some_and(|(led, _)| led == status) {
+            return;
+        }
+        self.leading = None;
+        if !status.is_leader {
+            return;
+        }
+        match self.parts.proposer.barrier_as_leader().await {
+            Ok(()) => {
+                self.planner = CronPlanner::default();
+                self.planner.limit(self.in_flight.max());
+                self.leading = Some((status, Instant::now()));
+            }
+            Err(error) => tracing::debug!(%error, "could not catch up as the new leader yet"),
+        }
+    }
+
+    /// Runs one pass, and returns the latest time for the next one.
+    async fn tick(&mut self) -> Instant {
+        let latest = Instant::now() + TICK_INTERVAL;
+        let Some((status, since)) = self.leading else {
+            // A leader that has not caught up yet will do so soon.
+            let is_leader = self.parts.proposer.status().is_leader;
+            return if is_leader {
+                Instant::now() + RETRY_PAUSE
+            } else {
+                latest
+            };
+        };
+        let clock = self.parts.wall;
+        let wall = clock.now();
+        if wall.0 % MINUTE_MS < clock.shown(AFTER_MINUTE).0 {
+            return Instant::now() + AFTER_MINUTE;
+        }
+        let gone = self.gone(since);
+        let plan = |state: &State| self.planner.plan(state, wall, self.me, &gone);
+        let decisions = self.parts.replica.read(plan);
+        if decisions.is_empty() {
+            let next = self.planner.next_deadline();
+            let next = next.map(|next| Instant::now() + clock.until(next));
+            return next.map_or(latest, |next| next.min(latest));
+        }
+        self.parts.crash.at(CrashPoint::BeforeCronRecord);
+        match self.decide(status.term, wall, decisions).await {
+            Ok(()) => Instant::now(),
+            Err(()) => Instant::now() + RETRY_PAUSE,
+        }
+    }
+
+    /// Records decisions, and starts the attempts that the record grants: only the one that each decision asks for,
+    /// and no later one.
+    async fn decide(
+        &mut self,
+        term: u64,
+        wall: Timestamp,
+        decisions: Vec<CronDecision>,
+    ) -> Result<(), ()> {
+        let send_by = SendBy::begin(self.parts.wall, wall);
+        let unfired = unfired(&decisions);
+        let command = Command::DecideCrons(DecideCrons {
+            runner: self.me,
+            at: wall,
+            decisions,
+        });
+        match self.parts.proposer.propose_as_leader(term, command).await {
+            Ok(Ok(Outcome::CronsDecided { grants })) => {
+                self.count(unfired);
+                self.close_ended(send_by).await;
+                for grant in grants.into_iter().flatten() {
+                    self.begin(grant, term, send_by);
+                }
+                Ok(())
+            }
+            Ok(Ok(outcome)) => {
+                tracing::warn!(?outcome, "a decision about crons had an unexpected outcome");
+                Err(())
+            }
+            Ok(Err(rejection)) => {
+                tracing::warn!(%rejection, "a decision about crons was refused");
+                Err(())
+            }
+            Err(error) => {
+                tracing::warn!(%error, "could not propose a decision about crons");
+                Err(())
+            }
+        }
+    }
+
+    /// Waits until the connections of replaced runs are closed: their successors start after that.
+    async fn close_ended(&mut self, send_by: SendBy) {
+        let closed = self.in_flight.drop_ended(&self.parts.replica, self.me);
+        let closing = async {
+            for one in closed {
+                // The sender only drops its end.
+                one.await.unwrap_or_default();
+            }
+        };
+        if tokio::time::timeout(send_by.left(), closing).await.is_err() {
+            tracing::warn!("could not close the request of a replaced cron run in time");
+        }
+    }
+
+    /// Starts an attempt that a record of this leader has granted.
+    fn begin(&mut self, grant: CronGrant, term: u64, send_by: SendBy) {
+        let me = self.me;
+        let granted = self.parts.replica.read(|state| {
+            let call = state.cron_call(grant, me)?;
+            let targets = state.cron_targets(call.application, &call.cron);
+            Some((call, targets, state.cron_run(grant.run)?.is_manual))
+        });
+        let Some((call, targets, is_manual)) = granted else {
+            // This leader may have learned about its record long after other leaders have taken over.
+            tracing::debug!(
+                ?grant,
+                "dropped a cron run that has ended or continues elsewhere"
+            );
+            return;
+        };
+        tracing::debug!(
+            run = %grant.run, application = %call.application, cron = %call.cron, attempt = call.attempt,
+            scheduled = %call.scheduled, "running a cron"
+        );
+        let is_first = !is_manual && call.attempt == 1;
+        let due = is_first.then_some(call.scheduled);
+        let (proposer, wall) = (self.parts.proposer.clone(), self.parts.wall);
+        let (metrics, unsent) = (self.parts.metrics.clone(), Arc::clone(&self.unsent));
+        let may_send = move || {
+            let status = proposer.status();
+            let may_send = status.is_leader && status.term == term && proposer.leads_a_majority();
+            if let Some(due) = due.filter(|_| may_send) {
+                let late = wall.real(wall.now().since(due));
+                metrics.cron_lateness_seconds.observe(late.as_secs_f64());
+            }
+            drop(unsent);
+            may_send
+        };
+        self.in_flight.begin(Attempt {
+            call,
+            targets,
+            send_by,
+            may_send: Box::new(may_send),
+        });
+    }
+
+    /// Counts slots that did not run; others are counted when they end.
+    fn count(&self, unfired: [(&'static str, u64); 2]) {
+        for (outcome, count) in unfired {
+            let label = CronLabel { outcome };
+            let runs = &self.parts.metrics.cron_runs;
+            runs.get_or_create(&label).inc_by(count);
+        }
+    }
+
+    /// The pacemakers that will not report their runs, as far as the leader can tell.
+    fn gone(&self, leading_since: Instant) -> BTreeSet<NodeId> {
+        let others = |state: &State| state.cron_runners().filter(|one| *one != self.me).collect();
+        let mut others: BTreeSet<NodeId> = self.parts.replica.read(others);
+        if !others.is_empty() {
+            let (group, led) = (self.parts.proposer.group(), leading_since.elapsed());
+            others.retain(|runner| silence_of(*runner, &group.members, led) > GONE_AFTER);
+        }
+        others
+    }
+}
+
+/// How long a pacemaker has been silent. If it is not in the group, this is the time for which this leader has led.
+fn silence_of(runner: NodeId, members: &[Member], led: Duration) -> Duration {
+    let mut members = members.iter();
+    let member = members.find(|member| member.number == runner.0);
+    member.and_then(|member| member.heard).unwrap_or(led)
+}
+
+/// The numbers of skipped and of missed slots.
+fn unfired(decisions: &[CronDecision]) -> [(&'static str, u64); 2] {
+    let (mut skipped, mut missed) = (0, 0);
+    for decision in decisions {
+        match decision {
+            CronDecision::Skip { .. } => skipped += 1,
+            CronDecision::Miss {
+                count, had_no_room, ..
+            } => {
+                let counted = if *had_no_room {
+                    &mut skipped
+                } else {
+                    &mut missed
+                };
+                *counted += count;
+            }
+            CronDecision::Fire { .. }
+            | CronDecision::Claim { .. }
+            | CronDecision::Lose { .. }
+            | CronDecision::Rewind { .. }
+            | CronDecision::Wait { .. } => {}
+        }
+    }
+    [("skipped", skipped), ("missed", missed)]
+}
+
+#[cfg(test)]
+mod tests;

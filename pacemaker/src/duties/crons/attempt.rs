@@ -1,0 +1,390 @@
+//! One attempt of a run: it chooses an instance, sends the request, follows redirects on the same instance, and
+//! describes the result. Commands run [elsewhere](super::command).
+//!
+//! Nothing is sent once the pacemaker may have been deposed, or later than the record allows. This is checked after
+//! the connection is open, right before the first byte.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+use std::{fmt, io};
+
+use common::application::{CronMethod, renewal};
+use common::id::{InstanceId, RunId};
+use common::time::Span;
+use http::Method;
+use pacemaker_client::Waker;
+use pacemaker_core::crons::{CronCall, CronTarget};
+use pacemaker_core::records::crons::CronResult;
+use tokio::net::TcpStream;
+use tokio::sync::oneshot;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::choice::{CallGuard, Choice};
+use super::exchange::{self, BODY_READ_BYTES, BodyEnd, CompleteResponse};
+use super::redirect::{self, NextRequest, PreviousRequest};
+use super::request::{self, Origin};
+use super::send_by::SendBy;
+use crate::context::ClusterContext;
+use crate::crash_point::{Crash, CrashPoint};
+use crate::nodes::one_off::OneOffs;
+use crate::storage::blobs::{CronLogs, LogWriter};
+use crate::wall_clock::WallClock;
+
+/// How long one instance may take to accept a connection. A running node needs milliseconds, and there is still time
+/// to try another instance.
+pub(super) const CONNECT_PATIENCE: Duration = Duration::from_millis(800);
+/// The result of an attempt that was too late, or belonged to another pacemaker, before its first byte.
+pub(super) const NOT_SENT: &str =
+    "not sent: the pacemaker was stopped or deposed after it had recorded the run";
+/// The most redirects in one attempt: some add a slash to a path, or look up a session.
+const REDIRECTS_MAX: usize = 5;
+
+/// What an attempt needs besides its target; clones share it.
+#[derive(Clone, Debug)]
+pub(super) struct Caller {
+    pub(super) wall: WallClock,
+    pub(super) choice: Choice,
+    pub(super) logs: CronLogs,
+    pub(super) context: ClusterContext,
+    pub(super) one_offs: OneOffs,
+    pub(super) crash: Crash,
+}
+
+/// An attempt that was recorded.
+pub(super) struct Attempt {
+    pub(super) call: CronCall,
+    pub(super) targets: Vec<CronTarget>,
+    /// The latest time for sending it.
+    pub(super) send_by: SendBy,
+    /// Called right before the first byte is sent. Returns false if this pacemaker may have been deposed.
+    pub(super) may_send: Box<dyn FnOnce() -> bool + Send>,
+}
+
+impl fmt::Debug for Attempt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Attempt")
+            .field("run", &self.call.run)
+            .field("attempt", &self.call.attempt)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Stops an attempt; dropped once the connection is closed.
+#[derive(Debug)]
+pub(super) struct Stop {
+    pub(super) why: Interruption,
+    pub(super) closed: oneshot::Sender<()>,
+}
+
+/// Why an attempt was stopped from outside.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Interruption {
+    /// A newer run replaced it.
+    Replaced,
+    /// It is considered lost, and the run continues with the next attempt, perhaps elsewhere.
+    Superseded,
+    /// The pacemaker is stopping.
+    Shutdown,
+}
+
+impl Interruption {
+    /// One sentence for people, without a full stop.
+    pub(super) fn words(self) -> &'static str {
+        match self {
+            Self::Replaced => "dropped: the next run replaced it before it had ended",
+            Self::Superseded => "dropped: it was considered lost, and the run continued without it",
+            Self::Shutdown => {
+                "the result is unknown: the pacemaker that sent the request was stopped"
+            }
+        }
+    }
+}
+
+/// The result of an attempt.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct AttemptResult {
+    pub(super) result: CronResult,
+    /// One sentence for people, without a full stop.
+    pub(super) words: String,
+    /// The last instance that was tried.
+    pub(super) instance: Option<InstanceId>,
+    /// The status of the last answer.
+    pub(super) status: Option<u16>,
+    /// Set if the attempt was stopped from outside.
+    pub(super) stopped: Option<Interruption>,
+}
+
+/// What is known about a running attempt.
+#[derive(Debug)]
+pub(super) struct AttemptProgress {
+    instance: Option<InstanceId>,
+    status: Option<u16>,
+    pub(super) log: LogWriter,
+}
+
+/// Result and words.
+pub(super) type Said = (CronResult, String);
+
+impl Caller {
+    /// Runs the attempt until it ends, its timeout expires, or `stop` arrives.
+    pub(super) async fn make(
+        &self,
+        attempt: Attempt,
+        stop: oneshot::Receiver<Stop>,
+    ) -> AttemptResult {
+        let CronCall {
+            run,
+            attempt: number,
+            timeout,
+            ..
+        } = attempt.call;
+        let is_command = attempt.call.command.is_some();
+        let mut seen = AttemptProgress {
+            instance: None,
+            status: None,
+            log: self.logs.begin(run).await,
+        };
+        let limit = self.wall.real(timeout);
+        let performing = async {
+            match attempt.call.command.clone() {
+                Some(command) => self.run_command(&command, attempt, &mut seen).await,
+                None => self.perform(attempt, &mut seen).await,
+            }
+        };
+        let performing = tokio::time::timeout(limit, performing);
+        let performed = tokio::select! {
+            biased;
+            Ok(stop) = stop => Err(stop),
+            performed = performing => Ok(performed),
+        };
+        let mut stopped = None;
+        let (result, words) = match performed {
+            Ok(Ok(said)) => said,
+            Ok(Err(_)) if is_command => {
+                let words = format!("it was stopped because it had not ended after {timeout}");
+                (CronResult::TimedOut, words)
+            }
+            Ok(Err(_)) => {
+                let words = late(seen.status, seen.instance, timeout);
+                (CronResult::TimedOut, words)
+            }
+            Err(Stop { why, closed }) => {
+                // Lets the other side continue before the log is written.
+                drop(closed);
+                stopped = Some(why);
+                (CronResult::Lost, why.words().to_owned())
+            }
+        };
+        let line = format!("\n[attempt {number} of run {run}: {words}]");
+        seen.log.line(line.as_bytes()).await;
+        seen.log.finish().await;
+        AttemptResult {
+            result,
+            words,
+            instance: seen.instance,
+            status: seen.status,
+            stopped,
+        }
+    }
+
+    async fn perform(&self, attempt: Attempt, seen: &mut AttemptProgress) -> Said {
+        let Attempt {
+            call,
+            targets,
+            mut send_by,
+            may_send,
+        } = attempt;
+        let connecting = self.connect(call.run, &targets, &mut send_by, seen);
+        let (target, _taken, stream) = match connecting.await {
+            Ok(connected) => connected,
+            Err(said) => return said,
+        };
+        let _awake = self.keep_awake(target);
+        let (mut origin, mut next) = prepare(&call);
+        let key = origin.key.as_ref();
+        origin.key = key.map(|key| self.context.sealer.cron_key(key));
+        let mut first = Some((stream, may_send));
+        for _ in 0..=REDIRECTS_MAX {
+            let now = self.wall.now();
+            let request = match request::build(&origin, &next.method, &next.uri, now) {
+                Ok(request) => request,
+                Err(error) => {
+                    return (
+                        CronResult::Failed,
+                        format!("the request is not valid HTTP: {error}"),
+                    );
+                }
+            };
+            let stream = match first.take() {
+                Some((stream, may_send)) => {
+                    self.crash.at(CrashPoint::BeforeCronRequest);
+                    if send_by.is_past() || !may_send() {
+                        return (CronResult::Lost, NOT_SENT.to_owned());
+                    }
+                    stream
+                }
+                None => match exchange::connect(target.address, CONNECT_PATIENCE).await {
+                    Ok(stream) => stream,
+                    Err(error) => {
+                        let words =
+                            format!("could not reach the instance again after a redirect: {error}");
+                        return (CronResult::Failed, words);
+                    }
+                },
+            };
+            let answered = match exchange::exchange(stream, request, &mut seen.log).await {
+                Ok(answered) => answered,
+                Err(error) => return (CronResult::Failed, error.to_string()),
+            };
+            self.crash.at(CrashPoint::AfterCronAnswer);
+            seen.status = Some(answered.status.as_u16());
+            let address = target.address.to_string();
+            let asked = PreviousRequest {
+                method: &next.method,
+                uri: &next.uri,
+                host: &origin.host,
+                address: &address,
+            };
+            match redirect::next(&asked, answered.status, &answered.headers) {
+                Ok(None) => return judge(&answered),
+                Ok(Some(further)) => next = further,
+                Err(words) => {
+                    return (CronResult::Failed, format!("{}: {words}", answered.status));
+                }
+            }
+        }
+        let words = format!("it redirected more than {REDIRECTS_MAX} times");
+        (CronResult::Failed, words)
+    }
+
+    /// Waits until an instance is awake. Returns the time until it must be asked again; none if it never sleeps.
+    async fn wake(&self, target: CronTarget) -> Option<Duration> {
+        let sleep = self
+            .context
+            .replica
+            .read(|state| state.sleep_of(target.instance))?;
+        let waker = Waker::new(self.one_offs.nodes.clone(), &self.one_offs.node_token);
+        waker.wake(target.instance, target.address, &sleep).await;
+        Some(renewal(sleep.after).duration())
+    }
+
+    /// Keeps an instance awake until the result is dropped.
+    fn keep_awake(&self, target: CronTarget) -> AbortOnDropHandle<()> {
+        let caller = self.clone();
+        AbortOnDropHandle::new(tokio::spawn(async move {
+            while let Some(pause) = caller.wake(target).await {
+                tokio::time::sleep_until(tokio::time::Instant::now() + pause).await;
+            }
+        }))
+    }
+
+    /// Connects to an instance, or to another one if that fails.
+    async fn connect(
+        &self,
+        run: RunId,
+        targets: &[CronTarget],
+        send_by: &mut SendBy,
+        seen: &mut AttemptProgress,
+    ) -> Result<(CronTarget, CallGuard, TcpStream), Said> {
+        let mut tried = Vec::new();
+        let mut refusals = String::new();
+        while let Some((target, taken)) = self.choice.take(run, targets, &tried) {
+            if !send_by.is_past() && self.wake(target).await.is_some() {
+                // The attempt's timeout includes the start, and `may_send` still notices another leader.
+                *send_by = SendBy::begin(self.wall, self.wall.now());
+            }
+            let left = send_by.left();
+            if left.is_zero() {
+                break;
+            }
+            seen.instance = Some(target.instance);
+            match exchange::connect(target.address, left.min(CONNECT_PATIENCE)).await {
+                Ok(stream) => return Ok((target, taken, stream)),
+                // There was less time than an instance is allowed.
+                Err(_) if left < CONNECT_PATIENCE && send_by.is_past() => break,
+                Err(error) => {
+                    let line = describe(target.instance, target.address, &error);
+                    seen.log.line(line.as_bytes()).await;
+                    if refusals.is_empty() {
+                        refusals = line;
+                    }
+                    tried.push(target.instance);
+                }
+            }
+        }
+        if tried.is_empty() && send_by.is_past() {
+            seen.instance = None;
+            return Err((CronResult::Lost, NOT_SENT.to_owned()));
+        }
+        let words = match tried.len() {
+            0 => "no instance is running".to_owned(),
+            1 => refusals,
+            count => format!("none of {count} instances accepted a connection: {refusals}"),
+        };
+        Err((CronResult::Failed, words))
+    }
+}
+
+fn prepare(call: &CronCall) -> (Origin, NextRequest) {
+    let origin = Origin {
+        run: call.run,
+        attempt: call.attempt,
+        scheduled: call.scheduled,
+        host: call.host.clone(),
+        credentials: call.credentials.clone(),
+        key: call.key.clone(),
+    };
+    let next = NextRequest {
+        method: method_of(call.method),
+        uri: call.uri.clone(),
+    };
+    (origin, next)
+}
+
+fn method_of(method: CronMethod) -> Method {
+    match method {
+        CronMethod::Get => Method::GET,
+        CronMethod::Head => Method::HEAD,
+        CronMethod::Post => Method::POST,
+        CronMethod::Put => Method::PUT,
+        CronMethod::Patch => Method::PATCH,
+        CronMethod::Delete => Method::DELETE,
+    }
+}
+
+fn judge(answered: &CompleteResponse) -> Said {
+    let status = answered.status;
+    match (&answered.body, status.is_success()) {
+        (BodyEnd::BrokenOff(length), _) => (
+            CronResult::Failed,
+            format!("{status}, but the answer broke off after {length} bytes of its body"),
+        ),
+        (BodyEnd::TooLong, true) => (
+            CronResult::Succeeded,
+            format!(
+                "{status}; its body has more than {BODY_READ_BYTES} bytes, and the rest was not read"
+            ),
+        ),
+        (BodyEnd::Complete, true) => (CronResult::Succeeded, status.to_string()),
+        (BodyEnd::Complete | BodyEnd::TooLong, false) => (CronResult::Failed, status.to_string()),
+    }
+}
+
+fn late(status: Option<u16>, instance: Option<InstanceId>, timeout: Span) -> String {
+    match (status, instance) {
+        (Some(status), _) => format!("it answered {status}, but did not finish within {timeout}"),
+        (None, Some(instance)) => {
+            format!("instance {instance} did not answer completely within {timeout}")
+        }
+        (None, None) => format!("no instance accepted the request within {timeout}"),
+    }
+}
+
+fn describe(instance: InstanceId, address: SocketAddr, error: &io::Error) -> String {
+    let what = match error.kind() {
+        io::ErrorKind::ConnectionRefused => "refuses the connection".to_owned(),
+        io::ErrorKind::TimedOut => "does not accept the connection".to_owned(),
+        _ => format!("cannot be connected to: {error}"),
+    };
+    format!("instance {instance} at {address} {what}")
+}

@@ -1,0 +1,215 @@
+//! One attempt of a cron that runs a command: a node's heart runs it in a separate instance, and its output goes to
+//! the run's log.
+//!
+//! As with requests, nothing starts once the pacemaker may have been deposed, or later than the record allows. The
+//! heart waits for the first frame, and this is checked right before that is sent.
+
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::{fmt, io};
+
+use bytes::Bytes;
+use common::api::runs::{HeartRun, RunEnd};
+use common::assignment::AssignedInstance;
+use common::frames::{FrameKind, Frames, frame};
+use common::id::NodeId;
+use common::launch;
+use futures_util::{Stream, StreamExt as _, stream};
+use pacemaker_core::crons::CronCall;
+use pacemaker_core::records::crons::CronResult;
+use reqwest::{Body, Response};
+use tokio_util::sync::CancellationToken;
+
+use super::attempt::{Attempt, AttemptProgress, CONNECT_PATIENCE, Caller, NOT_SENT, Said};
+use super::send_by::SendBy;
+use crate::crash_point::CrashPoint;
+use crate::nodes::one_off::{NotRun, beginning};
+use crate::storage::blobs::{BODY_KEPT_BYTES, LogWriter};
+
+/// Decides whether a command may start. This is decided once, and only when a heart is waiting for it.
+struct StartPermission {
+    send_by: SendBy,
+    may_send: Mutex<Option<Box<dyn FnOnce() -> bool + Send>>>,
+    given: OnceLock<bool>,
+}
+
+impl fmt::Debug for StartPermission {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("StartPermission").field(&self.given).finish()
+    }
+}
+
+impl StartPermission {
+    fn ask(&self) -> bool {
+        *self.given.get_or_init(|| {
+            let mut asking = self.may_send.lock().unwrap_or_else(PoisonError::into_inner);
+            let asking = asking.take();
+            !self.send_by.is_past() && asking.is_some_and(|may_send| may_send())
+        })
+    }
+}
+
+impl Caller {
+    /// Runs the command, which is stopped when this is dropped.
+    pub(super) async fn run_command(
+        &self,
+        command: &str,
+        attempt: Attempt,
+        seen: &mut AttemptProgress,
+    ) -> Said {
+        let words = match launch::arguments(command, None) {
+            Ok(words) => words,
+            Err(error) => return (CronResult::Failed, error.to_string()),
+        };
+        let Attempt {
+            call,
+            send_by,
+            may_send,
+            ..
+        } = attempt;
+        let leave = Arc::new(StartPermission {
+            send_by,
+            may_send: Mutex::new(Some(may_send)),
+            given: OnceLock::new(),
+        });
+        // The command ends with its input, which ends when this is dropped.
+        let over = CancellationToken::new();
+        let _until_over = over.clone().drop_guard();
+        let mut tried = Vec::new();
+        let mut refusal = None;
+        loop {
+            if send_by.is_past() {
+                return (CronResult::Lost, NOT_SENT.to_owned());
+            }
+            let drawn =
+                self.one_offs
+                    .draw(call.application, Some(&call.cron.instance_type), &tried);
+            let (node, assigned) = match drawn {
+                Ok(drawn) => drawn,
+                Err(error) => {
+                    let words = refusal.unwrap_or_else(|| error.to_string());
+                    return (CronResult::Failed, words);
+                }
+            };
+            let run = HeartRun {
+                assigned: with_names(assigned, &call),
+                command: words.clone(),
+                terminal: None,
+                keeps_output: false,
+                beside: None,
+                job: None,
+                is_delegated: false,
+            };
+            let begun = self.begin(node, &run, &leave, &over).await;
+            match (begun, leave.given.get()) {
+                (Ok(answer), _) => {
+                    let line = format!("> {command}\n");
+                    seen.log.line(line.as_bytes()).await;
+                    let said = follow(answer, &mut seen.log).await;
+                    self.crash.at(CrashPoint::AfterCronAnswer);
+                    return said;
+                }
+                (Err(_), Some(false)) => return (CronResult::Lost, NOT_SENT.to_owned()),
+                (Err(error), Some(true)) => return (CronResult::Failed, error.to_string()),
+                // Nothing was sent, so another node can run it.
+                (Err(error), None) => {
+                    let words = error.to_string();
+                    seen.log.line(words.as_bytes()).await;
+                    refusal.get_or_insert(words);
+                    tried.push(node);
+                }
+            }
+        }
+    }
+
+    async fn begin(
+        &self,
+        node: NodeId,
+        run: &HeartRun,
+        leave: &Arc<StartPermission>,
+        over: &CancellationToken,
+    ) -> Result<Response, NotRun> {
+        let crash = self.crash;
+        let leave = Arc::clone(leave);
+        let asked = Arc::clone(&leave);
+        let first = [beginning(run)?, frame(FrameKind::InputEnd, &[])].concat();
+        let first = stream::once(async move {
+            crash.at(CrashPoint::BeforeCronRequest);
+            match leave.ask() {
+                true => Ok(Bytes::from(first)),
+                false => Err(io::Error::other(NOT_SENT)),
+            }
+        });
+        let input = first.chain(until(over.clone()));
+        let beginning = self.one_offs.begin(node, Body::wrap_stream(input));
+        tokio::pin!(beginning);
+        match tokio::time::timeout(CONNECT_PATIENCE, &mut beginning).await {
+            Ok(begun) => begun,
+            Err(_) if asked.given.get().is_some() => beginning.await,
+            Err(_) => Err(self.one_offs.silent(node)),
+        }
+    }
+}
+
+/// Passes on in variables what a request has in its headers.
+fn with_names(mut assigned: AssignedInstance, call: &CronCall) -> AssignedInstance {
+    for (name, value) in [
+        ("PM_CRON_RUN", call.run.to_string()),
+        ("PM_CRON_SCHEDULED", call.scheduled.to_string()),
+        ("PM_CRON_ATTEMPT", call.attempt.to_string()),
+    ] {
+        assigned.env.insert(name.to_owned(), value);
+    }
+    assigned
+}
+
+/// An empty stream that ends with the token.
+fn until(over: CancellationToken) -> impl Stream<Item = io::Result<Bytes>> + Send {
+    stream::once(over.cancelled_owned()).filter_map(|()| async { None })
+}
+
+/// Logs a command's output, and returns how the command ended.
+async fn follow(answer: Response, log: &mut LogWriter) -> Said {
+    let mut frames = Frames::default();
+    let mut pieces = answer.bytes_stream();
+    let mut length: u64 = 0;
+    while let Some(Ok(piece)) = pieces.next().await {
+        frames.push(&piece);
+        while let Ok(Some((kind, content))) = frames.next_frame() {
+            match kind {
+                FrameKind::Output | FrameKind::Errors => {
+                    length += content.len() as u64;
+                    log.body(&content).await;
+                }
+                FrameKind::End => {
+                    if length > BODY_KEPT_BYTES {
+                        let line = format!(
+                            "\n[{length} bytes were written; the first {BODY_KEPT_BYTES} are kept]"
+                        );
+                        log.line(line.as_bytes()).await;
+                    }
+                    return judge(serde_json::from_slice(&content).ok());
+                }
+                FrameKind::Begin | FrameKind::Input | FrameKind::InputEnd | FrameKind::Size => {}
+            }
+        }
+    }
+    let words = "the result is unknown: the node that ran it stopped answering";
+    (CronResult::Lost, words.to_owned())
+}
+
+fn judge(end: Option<RunEnd>) -> Said {
+    match end {
+        Some(RunEnd { code: Some(0), .. }) => (CronResult::Succeeded, "exit code 0".to_owned()),
+        Some(RunEnd {
+            code: Some(code), ..
+        }) => (CronResult::Failed, format!("exit code {code}")),
+        Some(RunEnd { message, .. }) => {
+            let words = message.unwrap_or_else(|| "it did not start".to_owned());
+            (CronResult::Failed, words)
+        }
+        None => (
+            CronResult::Failed,
+            "the node did not report how it ended".to_owned(),
+        ),
+    }
+}

@@ -1,0 +1,289 @@
+//! This pacemaker's current attempts: how many there may be, and when one is dropped.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use common::id::{NodeId, RunId};
+use common::time::{Span, Timestamp};
+use pacemaker_core::records::crons::{CronReport, CronResult, CronRun, RunPhase};
+use rustix::process::{Resource, getrlimit};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::Instant;
+
+use super::attempt::{Attempt, AttemptResult, Caller, Interruption, Stop};
+use super::reports::{Reporter, Telling};
+use crate::consensus::replica::Replica;
+use crate::monitoring::metrics::{CronLabel, Metrics};
+
+/// The most current attempts, each of which takes some hundred bytes to some ten kilobytes.
+pub(super) const IN_ALL_MAX: usize = 4_096;
+/// This many are made even if the limit of open files is low.
+const IN_ALL_MIN: u64 = 16;
+/// Open files that are not for crons: the log, clients' connections, packages.
+const FILES_RESERVED: u64 = 512;
+/// Open files per attempt: its connection and its log.
+const FILES_EACH: u64 = 2;
+
+/// The result of a run that is never sent.
+const NOT_SENT: &str = "not sent: the pacemaker was stopped or deposed while it recorded the run";
+
+/// How long current requests may take when the pacemaker stops; after that, they are considered lost. Reporting them
+/// may take as long. If something is not reported, this pacemaker abandons it at its next start.
+const STOP_PATIENCE: Duration = Duration::from_secs(2);
+
+/// The current attempts, until their results are reported.
+#[derive(Debug)]
+pub(super) struct InFlight {
+    caller: Caller,
+    metrics: Metrics,
+    reporter: Reporter,
+    tasks: JoinSet<()>,
+    runs: BTreeMap<RunId, RunningAttempt>,
+    max: u64,
+}
+
+#[derive(Debug)]
+struct RunningAttempt {
+    attempt: u32,
+    task: AbortHandle,
+    /// None once the attempt was told to stop.
+    stop: Option<oneshot::Sender<Stop>>,
+}
+
+impl RunningAttempt {
+    /// Stops the attempt. The returned receiver resolves once its connection is closed.
+    fn stop(&mut self, why: Interruption) -> Option<oneshot::Receiver<()>> {
+        let (closed, is_closed) = oneshot::channel();
+        // If the attempt is just ending anyway, it drops the request.
+        self.stop.take()?.send(Stop { why, closed }).ok();
+        Some(is_closed)
+    }
+}
+
+impl InFlight {
+    /// Also returns the receiver of its reports.
+    pub(super) fn new(caller: Caller, metrics: Metrics) -> (Self, mpsc::Receiver<Telling>) {
+        let (reporter, reports) = Reporter::new(IN_ALL_MAX);
+        let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+        let by_files = files.saturating_sub(FILES_RESERVED) / FILES_EACH;
+        let in_flight = Self {
+            caller,
+            metrics,
+            reporter,
+            tasks: JoinSet::new(),
+            runs: BTreeMap::new(),
+            max: by_files.clamp(IN_ALL_MIN, IN_ALL_MAX as u64),
+        };
+        (in_flight, reports)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.runs.is_empty()
+    }
+
+    /// The most attempts at once.
+    pub(super) fn max(&self) -> u64 {
+        self.max
+    }
+
+    /// Starts an attempt.
+    pub(super) fn begin(&mut self, attempt: Attempt) {
+        let (run, number) = (attempt.call.run, attempt.call.attempt);
+        let (caller, reporter) = (self.caller.clone(), self.reporter.clone());
+        let metrics = self.metrics.clone();
+        let (stop, stopped) = oneshot::channel();
+        let performing = async move {
+            if let Some(report) = perform(&caller, &metrics, attempt, stopped).await {
+                reporter.report(report).await;
+            }
+        };
+        self.spawn(run, number, Some(stop), performing);
+    }
+
+    /// Adds a task. A later attempt of the same run replaces an earlier one.
+    fn spawn(
+        &mut self,
+        run: RunId,
+        attempt: u32,
+        stop: Option<oneshot::Sender<Stop>>,
+        work: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let task = self.tasks.spawn(work);
+        let flight = RunningAttempt {
+            attempt,
+            task,
+            stop,
+        };
+        if let Some(earlier) = self.runs.insert(run, flight) {
+            earlier.task.abort();
+        }
+        self.count();
+    }
+
+    /// Resolves when an attempt has ended; never if there is none.
+    pub(super) async fn one_ended(&mut self) {
+        let mut ended = self.tasks.join_next().await;
+        if ended.is_none() {
+            return std::future::pending().await;
+        }
+        while let Some(result) = ended {
+            if let Err(error) = result
+                && error.is_panic()
+            {
+                tracing::error!(%error, "an attempt of a cron run panicked");
+            }
+            ended = self.tasks.try_join_next();
+        }
+        self.runs.retain(|_, flight| !flight.task.is_finished());
+        self.count();
+    }
+
+    /// Compares the attempts with the state. Drops those whose runs were replaced or continue elsewhere. Reports as
+    /// lost those that this pacemaker should be making but is not, because it learned too late that they were
+    /// recorded. An attempt that is considered lost but is still running continues, because its result is better than
+    /// none.
+    pub(super) fn compare(&mut self, replica: &Replica, me: NodeId, now: Timestamp) {
+        self.drop_ended(replica, me);
+        let orphans = replica.read(|state| {
+            let runs = state.cron_runs_of(me);
+            let orphans = runs.filter(|run| !self.runs.contains_key(&run.id));
+            let orphans = orphans.map(|run| (run.id, run.attempts));
+            orphans.collect::<Vec<_>>()
+        });
+        for (run, attempt) in orphans {
+            tracing::info!(%run, attempt, "did not send a cron run: it was recorded too late");
+            let report = CronReport {
+                run,
+                attempt,
+                instance: None,
+                status: None,
+                ended: now,
+                duration: Span(0),
+                result: CronResult::Lost,
+                words: NOT_SENT.to_owned(),
+            };
+            let reporter = self.reporter.clone();
+            let telling = async move { reporter.report(report).await };
+            self.spawn(run, attempt, None, telling);
+        }
+    }
+
+    /// Drops the attempts whose runs were replaced or continue elsewhere. The returned receivers resolve once their
+    /// connections are closed.
+    pub(super) fn drop_ended(
+        &mut self,
+        replica: &Replica,
+        me: NodeId,
+    ) -> Vec<oneshot::Receiver<()>> {
+        let flights = self.runs.iter_mut();
+        let over = replica.read(|state| {
+            let over = flights.filter_map(|(run, flight)| {
+                let record = state.cron_run(*run);
+                let why = why_ended(record, flight.attempt, me)?;
+                Some((*run, why, flight))
+            });
+            over.collect::<Vec<_>>()
+        });
+        let closed = over.into_iter().filter_map(|(run, why, flight)| {
+            let closed = flight.stop(why)?;
+            tracing::info!(%run, words = why.words(), "dropping the request of a cron run");
+            Some(closed)
+        });
+        closed.collect()
+    }
+
+    /// Waits for the current attempts, and drops those that take longer than [`STOP_PATIENCE`].
+    pub(super) async fn end(mut self) {
+        if self.all_ended().await {
+            return;
+        }
+        tracing::warn!(
+            count = self.runs.len(),
+            "dropping the requests of crons that did not end in time"
+        );
+        for flight in self.runs.values_mut() {
+            flight.stop(Interruption::Shutdown);
+        }
+        if !self.all_ended().await {
+            tracing::warn!("could not report the results of cron runs in time");
+        }
+    }
+
+    async fn all_ended(&mut self) -> bool {
+        let ending = async { while self.tasks.join_next().await.is_some() {} };
+        tokio::time::timeout(STOP_PATIENCE, ending).await.is_ok()
+    }
+
+    fn count(&self) {
+        let count = i64::try_from(self.runs.len()).unwrap_or(i64::MAX);
+        self.metrics.crons_in_flight.set(count);
+    }
+}
+
+/// Why a current attempt must be dropped, according to the state of its run.
+fn why_ended(run: Option<&CronRun>, attempt: u32, me: NodeId) -> Option<Interruption> {
+    let run = run.filter(|run| run.attempts == attempt && run.runner == Some(me));
+    match run.map(|run| run.phase) {
+        None => Some(Interruption::Superseded),
+        Some(RunPhase::Replaced) => Some(Interruption::Replaced),
+        Some(_) => None,
+    }
+}
+
+/// The name of a result in the metrics.
+fn label_of(ended: &AttemptResult) -> CronLabel {
+    let outcome = match (ended.stopped, ended.result) {
+        (Some(Interruption::Replaced), _) => "replaced",
+        (_, CronResult::Succeeded) => "succeeded",
+        (_, CronResult::Failed) => "failed",
+        (_, CronResult::TimedOut) => "timed_out",
+        (_, CronResult::Lost) => "lost",
+    };
+    CronLabel { outcome }
+}
+
+/// Makes an attempt, and returns its report; none if the state already says how it ended.
+async fn perform(
+    caller: &Caller,
+    metrics: &Metrics,
+    attempt: Attempt,
+    stop: oneshot::Receiver<Stop>,
+) -> Option<CronReport> {
+    let started = Instant::now();
+    let call = attempt.call.clone();
+    let ended = caller.make(attempt, stop).await;
+    let duration = caller.wall.shown(started.elapsed());
+    let label = label_of(&ended);
+    let outcome = label.outcome;
+    metrics.cron_runs.get_or_create(&label).inc();
+    if matches!(
+        ended.stopped,
+        Some(Interruption::Replaced | Interruption::Superseded)
+    ) {
+        return None;
+    }
+    // Successes interest the owners of the application, not the administrators of the cluster.
+    match ended.result {
+        CronResult::Succeeded => tracing::debug!(
+            run = %call.run, attempt = call.attempt, application = %call.application,
+            cron = %call.cron, words = ended.words, "a cron run succeeded"
+        ),
+        CronResult::Failed | CronResult::TimedOut | CronResult::Lost => tracing::info!(
+            run = %call.run, attempt = call.attempt, application = %call.application,
+            cron = %call.cron, scheduled = %call.scheduled,
+            instance = ended.instance.map(|instance| instance.0), status = ended.status,
+            duration_ms = duration.0, outcome, words = ended.words, "a cron run failed"
+        ),
+    }
+    Some(CronReport {
+        run: call.run,
+        attempt: call.attempt,
+        instance: ended.instance,
+        status: ended.status,
+        ended: caller.wall.now(),
+        duration,
+        result: ended.result,
+        words: ended.words,
+    })
+}

@@ -1,0 +1,83 @@
+//! Reports the results of attempts until a leader has recorded them.
+//!
+//! A report is a fact. Any leader accepts it, so that the result of a deposed leader's request still arrives. A
+//! repeated report is refused on its own, without the others.
+
+use std::time::Duration;
+
+use common::id::NodeId;
+use pacemaker_core::command::{Command, Outcome, ReportCronRuns};
+use pacemaker_core::records::crons::CronReport;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+
+use crate::raft::Proposer;
+
+/// The most reports in one log entry.
+const REPORTS_MAX: usize = 512;
+/// The pause after a report that no leader accepted.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// A report, and a sender that is dropped once it is recorded.
+pub(super) type Telling = (CronReport, oneshot::Sender<()>);
+
+/// Accepts reports; clones share their queue.
+#[derive(Clone, Debug)]
+pub(super) struct Reporter(mpsc::Sender<Telling>);
+
+impl Reporter {
+    /// Creates a reporter with a queue of this length, and the receiver for [`tell`].
+    pub(super) fn new(room: usize) -> (Self, mpsc::Receiver<Telling>) {
+        let (reports, told) = mpsc::channel(room);
+        (Self(reports), told)
+    }
+
+    /// Reports a result, and resolves when it is recorded.
+    pub(super) async fn report(&self, report: CronReport) {
+        let (telling, told) = oneshot::channel();
+        if self.0.send((report, telling)).await.is_ok() {
+            // The other side only drops its sender.
+            told.await.unwrap_or_default();
+        }
+    }
+}
+
+/// Proposes reports until all reporters are gone.
+pub(super) async fn tell(proposer: Proposer, mut reports: mpsc::Receiver<Telling>) {
+    let mut batch = Vec::new();
+    while reports.recv_many(&mut batch, REPORTS_MAX).await > 0 {
+        let (reports, told): (Vec<_>, Vec<_>) = batch.drain(..).unzip();
+        tell_batch(&proposer, reports).await;
+        drop(told);
+    }
+}
+
+async fn tell_batch(proposer: &Proposer, reports: Vec<CronReport>) {
+    let count = reports.len();
+    let command = Command::ReportCronRuns(ReportCronRuns {
+        runner: NodeId(proposer.own()),
+        reports,
+    });
+    loop {
+        match proposer.propose(command.clone()).await {
+            Ok(Ok(Outcome::CronRunsReported { stale })) => {
+                for run in stale {
+                    tracing::debug!(%run, "the report of a cron run came too late");
+                }
+                return;
+            }
+            Ok(Ok(outcome)) => {
+                tracing::warn!(?outcome, "reports of cron runs had an unexpected outcome");
+                return;
+            }
+            Ok(Err(rejection)) => {
+                tracing::warn!(%rejection, count, "reports of cron runs were refused");
+                return;
+            }
+            Err(error) => {
+                tracing::debug!(%error, count, "could not report the results of cron runs: trying again");
+                tokio::time::sleep_until(Instant::now() + RETRY_PAUSE).await;
+            }
+        }
+    }
+}

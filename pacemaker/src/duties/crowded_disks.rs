@@ -1,0 +1,70 @@
+//! The duty that drops the versions with the oldest packages while the disk of a pacemaker is crowded.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use pacemaker_core::State;
+use pacemaker_core::command::Command;
+
+use super::runner::{AttemptOutcome, Duty, propose_as_platform};
+use crate::consensus::membership::Members;
+use crate::consensus::replica::Replica;
+use crate::raft::Proposer;
+
+/// The time between two looks at the disks.
+const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+/// The same after versions were dropped. By then, every pacemaker has deleted their packages.
+const FREED_WITHIN: Duration = Duration::from_secs(45);
+
+/// Keeps the pacemakers' disks from filling up with old packages.
+#[derive(Clone, Debug)]
+pub(crate) struct CrowdedDisks {
+    proposer: Proposer,
+    members: Members,
+    replica: Arc<Replica>,
+}
+
+impl CrowdedDisks {
+    pub(crate) fn new(proposer: &Proposer, members: &Members, replica: &Arc<Replica>) -> Self {
+        Self {
+            proposer: proposer.clone(),
+            members: members.clone(),
+            replica: Arc::clone(replica),
+        }
+    }
+}
+
+impl Duty for CrowdedDisks {
+    type Key = ();
+    type Task = ();
+
+    /// The one task never ends, so there is nothing to look for.
+    const LOOK_PAUSE: Duration = LOOK_INTERVAL;
+
+    fn due(&mut self, _: &State) -> Vec<((), ())> {
+        vec![((), ())]
+    }
+
+    async fn attempt(&self, (): &mut ()) -> AttemptOutcome {
+        let excess = self.members.excess_of_disks().await;
+        let now = self.replica.now();
+        let old = self
+            .replica
+            .read(|state| state.versions_to_drop(excess, now));
+        let pause = if old.is_empty() {
+            LOOK_INTERVAL
+        } else {
+            FREED_WITHIN
+        };
+        for versions in old {
+            let application = versions.application;
+            tracing::warn!(%application, versions = ?versions.versions, "dropping old releases, because the disk of a pacemaker is crowded");
+            if let Err(reason) =
+                propose_as_platform(&self.proposer, Command::DropVersions(versions)).await
+            {
+                tracing::warn!(%application, reason, "could not drop old releases");
+            }
+        }
+        AttemptOutcome::RetryAfter(pause)
+    }
+}

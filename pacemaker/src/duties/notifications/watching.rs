@@ -1,0 +1,244 @@
+//! The duty that looks for problems while there are channels, and records which have begun and ended.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::api::statistics::{SeriesOf, StatisticsQuery};
+use common::id::ApplicationId;
+use common::statistics::{Amount, Window};
+use common::time::Span;
+use pacemaker_client::tls::wall_clock;
+use pacemaker_core::State;
+use pacemaker_core::command::{Command, NoteIncidents};
+use pacemaker_core::notifications::{Alert, Traffic, disk_forecast, forecast_cause};
+use pacemaker_core::records::users::Scope;
+use tokio::time::Instant;
+
+use crate::consensus::membership::Members;
+use crate::consensus::replica::Replica;
+use crate::duties::runner::{AttemptOutcome, Duty};
+use crate::leader::Leader;
+use crate::monitoring::statistics::{MergedStatistics, Rounds, Subjects};
+use crate::raft::Proposer;
+
+/// The time between two looks at the state.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// The time between two checks of the machines, and of the requests to applications.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The time between two forecasts, which read a week of statistics on every node, in steps of six hours.
+const FORECAST_INTERVAL: Duration = Duration::from_secs(3_600);
+const FORECAST_SECONDS: (u64, u64) = (7 * 24 * 3_600, 6 * 3_600);
+/// The period and the step of the figures about requests, in seconds.
+const TRAFFIC_SECONDS: (u64, u64) = (60, 10);
+/// For how many TTLs a condition must hold before it is reported, and be gone before it is over. The cluster replaces
+/// the instances of a lost machine in less, and an agent restarts in less.
+pub(super) const SETTLED_TTLS: u32 = 5;
+/// The most changes in one entry of the log, which stays far below a megabyte.
+const CHANGES_MAX: usize = 100;
+
+/// The sources of problems.
+#[derive(Clone, Debug)]
+pub(crate) struct Sources {
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) members: Members,
+    pub(crate) leader: Leader,
+    pub(crate) statistics: Arc<Rounds>,
+}
+
+/// Looks for problems.
+#[derive(Clone, Debug)]
+pub(crate) struct Watching {
+    pub(crate) proposer: Proposer,
+    pub(crate) sources: Sources,
+}
+
+/// The leader's memory between two looks.
+#[derive(Default)]
+pub(crate) struct Watch {
+    /// The alerts of the last check, and when the next one is due.
+    checked: (Vec<Alert>, Option<Instant>),
+    /// The applications with requests in the last check.
+    served: BTreeSet<ApplicationId>,
+    /// The last forecasts, and when the next ones are due.
+    forecasts: (Vec<Alert>, Option<Instant>),
+    /// The causes of the forecasts for nodes that did not respond: they are neither present nor over.
+    unknown: BTreeSet<String>,
+    /// Since when each cause has differed from what the log says: present and not reported, or the reverse.
+    differing: BTreeMap<(String, bool), Instant>,
+}
+
+impl Duty for Watching {
+    type Key = ();
+    type Task = Watch;
+
+    fn due(&mut self, state: &State) -> Vec<((), Watch)> {
+        let has_channels = state.channels().next().is_some();
+        has_channels.then(Default::default).into_iter().collect()
+    }
+
+    async fn attempt(&self, watch: &mut Watch) -> AttemptOutcome {
+        let replica = &self.sources.replica;
+        if replica.read(|state| state.channels().next().is_none()) {
+            return AttemptOutcome::Done;
+        }
+        self.sources.refresh(watch).await;
+        let note = replica.read(|state| watch.changes(state, Instant::now()));
+        if note != NoteIncidents::default() {
+            let noted = self.proposer.propose(Command::NoteIncidents(note)).await;
+            if !matches!(noted, Ok(Ok(_))) {
+                tracing::debug!(
+                    ?noted,
+                    "could not record problems for notifications: trying again"
+                );
+            }
+        }
+        AttemptOutcome::RetryAfter(LOOK_INTERVAL)
+    }
+}
+
+impl Watch {
+    /// The differences between the present problems and the recorded ones, as far as they have settled.
+    fn changes(&mut self, state: &State, now: Instant) -> NoteIncidents {
+        let mut alerts = state.alerts(wall_clock());
+        // The requests to an application that is down fail for the same reason.
+        let unwell: BTreeSet<Scope> = alerts
+            .iter()
+            .filter(|one| one.notification.cause.contains("/type/"))
+            .map(|one| one.place)
+            .collect();
+        let incidents = &state.notifications().incidents;
+        let is_news = |one: &&Alert| {
+            !unwell.contains(&one.place) || incidents.contains_key(&one.notification.cause)
+        };
+        alerts.extend(
+            self.checked
+                .0
+                .iter()
+                .filter(is_news)
+                .chain(&self.forecasts.0)
+                .cloned(),
+        );
+
+        let settled = state.settings().node_ttl.duration() * SETTLED_TTLS;
+        let before = std::mem::take(&mut self.differing);
+        let mut has_settled = |cause: &str, is_present: bool| {
+            let key = (cause.to_owned(), is_present);
+            let since = before.get(&key).copied().unwrap_or(now);
+            self.differing.insert(key, since);
+            now.duration_since(since) >= settled
+        };
+        let causes: BTreeSet<&String> = alerts.iter().map(|one| &one.notification.cause).collect();
+        let gone = incidents
+            .iter()
+            .filter(|(cause, _)| !causes.contains(cause) && !self.unknown.contains(*cause))
+            .filter(|(cause, _)| !state.is_undecided(cause, &self.served));
+        let over = gone.filter(|(cause, known)| known.event.is_some() || has_settled(cause, false));
+        let over = over
+            .map(|(cause, _)| cause.clone())
+            .take(CHANGES_MAX)
+            .collect();
+        let untold = alerts.iter().filter(|one| !state.untold(one).is_empty());
+        let present =
+            untold.filter(|one| one.event.is_some() || has_settled(&one.notification.cause, true));
+        NoteIncidents {
+            present: present.take(CHANGES_MAX).cloned().collect(),
+            over,
+        }
+    }
+}
+
+impl Sources {
+    /// Repeats the checks and the forecasts that are due.
+    async fn refresh(&self, watch: &mut Watch) {
+        let is_due = |at: Option<Instant>| at.is_none_or(|at| at <= Instant::now());
+        if is_due(watch.checked.1) {
+            let (of_machines, (of_traffic, served), of_drains) =
+                tokio::join!(self.of_machines(), self.of_traffic(), self.of_log_drains());
+            let alerts = [of_machines, of_traffic, of_drains].concat();
+            watch.served = served;
+            watch.checked = (alerts, Some(Instant::now() + CHECK_INTERVAL));
+        }
+        if is_due(watch.forecasts.1) {
+            let (answers, window) = self.ask(FORECAST_SECONDS, None).await;
+            watch.unknown = answers.silent.iter().copied().map(forecast_cause).collect();
+            let step = Span::seconds(window.step);
+            let forecasts = answers
+                .nodes
+                .iter()
+                .filter_map(|one| disk_forecast(one, step));
+            watch.forecasts = (
+                forecasts.collect(),
+                Some(Instant::now() + FORECAST_INTERVAL),
+            );
+        }
+    }
+
+    async fn of_machines(&self) -> Vec<Alert> {
+        let is_wanted = |state: &State| {
+            state
+                .channels()
+                .any(|(_, one)| state.concerns(&one.subscription, Scope::Cluster))
+        };
+        if !self.replica.read(is_wanted) {
+            return Vec::new();
+        }
+        let problems = self.members.status().await.map(|status| status.problems);
+        self.replica
+            .read(|state| state.alerts_of_machines(&problems.unwrap_or_default()))
+    }
+
+    async fn of_log_drains(&self) -> Vec<Alert> {
+        if !self.replica.read(State::has_log_drains) {
+            return Vec::new();
+        }
+        // This fails only if the leadership is lost, which also ends this duty.
+        let sightings = self.leader.sightings_here().await.unwrap_or_default();
+        self.replica
+            .read(|state| state.alerts_of_log_drains(&sightings))
+    }
+
+    /// The alerts about requests, and the applications that had any.
+    async fn of_traffic(&self) -> (Vec<Alert>, BTreeSet<ApplicationId>) {
+        let (answers, _) = self.ask(TRAFFIC_SECONDS, Some(SeriesOf::Application)).await;
+        let mut served = BTreeSet::new();
+        let alerts = answers.applications.iter().filter_map(|(subject, steps)| {
+            let mut all = Amount::default();
+            steps.values().for_each(|step| all.then(step));
+            let traffic = Traffic {
+                requests: all.latency.requests(),
+                errors: all.errors,
+                median_us: all.latency.percentile(50)?,
+            };
+            served.insert(subject.application);
+            self.replica
+                .read(|state| state.alert_of_traffic(subject.application, traffic))
+        });
+        (alerts.collect(), served)
+    }
+
+    async fn ask(
+        &self,
+        (last, step): (u64, u64),
+        by: Option<SeriesOf>,
+    ) -> (Arc<MergedStatistics>, Window) {
+        let query = StatisticsQuery {
+            application: None,
+            last: Some(last),
+            step: Some(step),
+            by,
+        };
+        let window = Window::of(&query, wall_clock());
+        let subjects = Subjects {
+            window,
+            by,
+            application: None,
+        };
+        (
+            self.statistics
+                .ask(subjects, self.replica.read(State::nodes))
+                .await,
+            window,
+        )
+    }
+}

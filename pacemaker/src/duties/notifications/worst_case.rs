@@ -1,0 +1,178 @@
+//! Reports the failures that leave no leader to report them: a pacemaker without one sends a message itself, and an
+//! outside monitor notices when the heartbeat stops.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use common::api::notifications::Notification;
+use common::id::ChannelId;
+use common::time::Timestamp;
+use futures_util::future::join_all;
+use pacemaker_client::tls::wall_clock;
+use pacemaker_core::State;
+use pacemaker_core::records::notifications::{Delivery, Heartbeat};
+use pacemaker_core::records::users::Scope;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::channels::{ADDRESS, Sender, call};
+use super::watching::SETTLED_TTLS;
+use crate::duties::runner::{AttemptOutcome, Duty};
+use crate::raft::Proposer;
+
+/// The time between two heartbeats: the shortest period of the usual monitors.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
+/// The timeout of a heartbeat or a message, which is less than that of a request to the API, and the delay after a failure.
+const TIMEOUT: Duration = Duration::from_secs(8);
+/// The time between two checks for a leader.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The duty to call the monitor, and the task of every pacemaker that reports a missing leader.
+#[derive(Clone)]
+pub(crate) struct WorstCase {
+    pub(crate) proposer: Proposer,
+    pub(crate) sender: Sender,
+}
+
+impl Duty for WorstCase {
+    type Key = ();
+    type Task = ();
+
+    const LOOK_PAUSE: Duration = CHECK_INTERVAL;
+
+    fn due(&mut self, state: &State) -> Vec<((), ())> {
+        state
+            .due_heartbeat()
+            .map(|_| ((), ()))
+            .into_iter()
+            .collect()
+    }
+
+    async fn attempt(&self, (): &mut ()) -> AttemptOutcome {
+        // A leader that was cut off does not know it.
+        let leads = self.proposer.barrier_as_leader().await.is_ok();
+        let Some(heartbeat) = self
+            .sender
+            .replica
+            .read(|state| state.due_heartbeat().cloned())
+            .filter(|_| leads)
+        else {
+            return AttemptOutcome::Done;
+        };
+        if let Err(reason) = self.sender.beat(&heartbeat).await {
+            tracing::warn!(
+                receiver = heartbeat.receiver,
+                reason,
+                "could not send the heartbeat"
+            );
+            return AttemptOutcome::RetryAfter(TIMEOUT);
+        }
+        AttemptOutcome::RetryAfter(HEARTBEAT_INTERVAL)
+    }
+}
+
+impl Sender {
+    /// Calls the monitor once.
+    pub(crate) async fn beat(&self, heartbeat: &Heartbeat) -> Result<(), String> {
+        let address = self
+            .sealer
+            .open(ADDRESS, &heartbeat.address.0)
+            .map_err(|error| error.to_string())?;
+        call(&address, |client, url| {
+            client.get(url.clone()).timeout(TIMEOUT)
+        })
+        .await
+    }
+}
+
+impl WorstCase {
+    /// Tells the cluster's channels when this pacemaker has had no leader for a while, and when it has one again.
+    pub(crate) async fn report_missing_leader(self, shutdown: CancellationToken) {
+        let watching = async {
+            let (mut last_led, mut warned, mut delay) =
+                (Instant::now(), BTreeSet::new(), CHECK_INTERVAL);
+            let mut began = wall_clock();
+            loop {
+                tokio::time::sleep_until(Instant::now() + delay).await;
+                // A pacemaker that is joining or was removed needs no leader.
+                if self.proposer.is_led()
+                    || !self
+                        .proposer
+                        .group()
+                        .voters()
+                        .contains(&self.proposer.own())
+                {
+                    last_led = Instant::now();
+                    if warned.is_empty() {
+                        began = wall_clock();
+                    }
+                }
+                let settled = self
+                    .sender
+                    .replica
+                    .read(|state| state.settings().node_ttl.duration() * SETTLED_TTLS);
+                let delivery = self.message(began, last_led.elapsed() < settled);
+                delay = if self.update(&mut warned, &delivery).await {
+                    CHECK_INTERVAL
+                } else {
+                    TIMEOUT
+                };
+            }
+        };
+        shutdown.run_until_cancelled(watching).await;
+    }
+
+    /// Sends a message to the channels for which it is news. Returns false if one has not accepted it.
+    async fn update(&self, warned: &mut BTreeSet<ChannelId>, delivery: &Delivery) -> bool {
+        let due: Vec<_> = self.sender.replica.read(|state| {
+            let due = state.channels().filter(|(id, one)| {
+                warned.contains(id) == delivery.notification.is_over
+                    && state.concerns(&one.subscription, Scope::Cluster)
+            });
+            due.map(|(id, one)| (id, one.subscription.clone()))
+                .collect()
+        });
+        let outcomes = join_all(
+            due.iter()
+                .map(|(_, to)| self.sender.send(to, delivery, TIMEOUT)),
+        )
+        .await;
+        for ((channel, _), outcome) in due.iter().zip(&outcomes) {
+            match outcome {
+                Ok(()) if delivery.notification.is_over => _ = warned.remove(channel),
+                Ok(()) => _ = warned.insert(*channel),
+                Err(reason) => {
+                    tracing::warn!(%channel, reason, "could not deliver a notification about the leader");
+                }
+            }
+        }
+        outcomes.iter().all(Result::is_ok)
+    }
+
+    fn message(&self, began: Timestamp, is_over: bool) -> Delivery {
+        let node = self.proposer.own();
+        let (title, text) = if is_over {
+            (
+                format!("Node {node} has a leader again"),
+                "`pm cluster status` shows the present state.",
+            )
+        } else {
+            (
+                format!("Node {node} finds no leader"),
+                "Either most pacemakers are down, or this machine is cut off from them. Without a leader, nothing is replaced or changed, and databases with a standby may stop. Start the other machines; if they are lost for good, run `pm cluster recover` on this one.",
+            )
+        };
+        let notification = Notification {
+            cause: format!("leader/{node}"),
+            is_over,
+            title,
+            text: text.to_owned(),
+            output: String::new(),
+        };
+        Delivery {
+            number: is_over.into(),
+            at: began,
+            notification,
+        }
+    }
+}

@@ -1,0 +1,322 @@
+//! Repositories: the leader fetches and deploys what they want deployed.
+//!
+//! ```text
+//! wanted ──► a workspace, for a pull request ──► a token ──► pm git fetch, on a heart ──► NoteFetch
+//! ```
+//! Everything can be repeated: a commit that is already current is not deployed again. So if a leader dies, only time
+//! is lost.
+
+mod previews;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use common::digest::Digest;
+use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
+use common::repository::{FetchOrder, Fetched, Keys};
+use common::rights::UserRole;
+use common::secret::Secret;
+use common::time::Span;
+use futures_util::stream;
+use pacemaker_client::tls::wall_clock;
+use pacemaker_core::State;
+use pacemaker_core::applications::DueFetch;
+use pacemaker_core::command::{self, Command, CreateToken, NoteFetch, Rejection, RevokeToken};
+use pacemaker_core::records::repositories::BRANCH;
+use pacemaker_core::records::settings::Sealed;
+use serde::{Deserialize, Serialize};
+
+use self::previews::preview_of;
+use super::runner::{AttemptOutcome, Duty};
+use crate::auth::random::random_key;
+use crate::context::ClusterContext;
+use crate::nodes::one_off::{NotRun, OneOffs};
+use crate::nodes::task::DelegatedTask;
+use crate::raft::{ProposeError, Proposer};
+
+pub(crate) use self::previews::AbandonedPreviews;
+
+/// The name under which the secrets of a repository are sealed.
+const SEALED: &str = "PM_REPOSITORY";
+/// The variable that tells a task what to fetch.
+const ORDER: &str = "PM_FETCH";
+/// The pause before a fetch is tried again if no node could run it.
+const RETRY_PAUSE: Duration = Duration::from_secs(3);
+/// How often a fetch is tried before the failure is reported.
+const TRIES: u32 = 10;
+/// The lifetime of a task's token: longer than any deployment.
+const TOKEN_LIFE: Span = Span::seconds(24 * 3600);
+
+/// The secrets of a repository.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Secrets {
+    /// The credentials for the repository.
+    pub(crate) keys: Keys,
+    /// The secret with which webhooks are signed.
+    pub(crate) hook: Secret,
+}
+
+impl Secrets {
+    /// The secrets as they are stored in the state.
+    pub(crate) fn seal(&self, context: &ClusterContext) -> serde_json::Result<Sealed> {
+        let text = serde_json::to_string(self)?;
+        Ok(context.sealer.seal(SEALED, &text))
+    }
+
+    /// None if they were sealed by another cluster.
+    pub(crate) fn open(Sealed(sealed): &Sealed, context: &ClusterContext) -> Option<Self> {
+        let text = context.sealer.open(SEALED, sealed).ok()?;
+        serde_json::from_str(&text).ok()
+    }
+}
+
+/// Fetches and deploys repositories; clones share their state.
+#[derive(Clone, Debug)]
+pub(crate) struct Repositories {
+    proposer: Proposer,
+    context: ClusterContext,
+    one_offs: OneOffs,
+}
+
+/// The result of a fetch.
+#[derive(Debug, Default)]
+struct Outcome {
+    fetched: Fetched,
+    /// Why it was not deployed; someone has to fix this.
+    failure: Option<String>,
+}
+
+/// Why a fetch must be tried again.
+#[derive(Debug, thiserror::Error)]
+enum RetryReason {
+    #[error(transparent)]
+    DelegatedTask(#[from] NotRun),
+    #[error(transparent)]
+    Proposal(#[from] ProposeError),
+    #[error("{0}")]
+    Refused(Rejection),
+    #[error("{0}")]
+    Lost(String),
+    /// Something else must finish first.
+    #[error("it is being removed")]
+    Removing,
+}
+
+impl Duty for Repositories {
+    /// The application, and its branch or one of its pull requests.
+    type Key = (ApplicationId, u64);
+    /// A fetch, and how often it was tried.
+    type Task = (DueFetch, u32);
+    /// Each ends in a build, and a heart runs two builds at a time by default.
+    const AT_ONCE: usize = 4;
+
+    fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
+        let due = state.due_fetches().into_iter();
+        due.map(|due| ((due.application, due.pull_request), (due, 0)))
+            .collect()
+    }
+
+    async fn attempt(&self, (due, tries): &mut Self::Task) -> AttemptOutcome {
+        let error = match self.once(due).await {
+            // This continues when something has changed. Others have their turn in the meantime.
+            Ok(()) | Err(RetryReason::Removing) => return AttemptOutcome::Done,
+            Err(error) => error,
+        };
+        *tries += 1;
+        let why = host::error_chain(&error);
+        tracing::debug!(application = %due.application, why, "could not fetch a repository: trying again");
+        let lost = Outcome {
+            failure: Some(why),
+            ..Outcome::default()
+        };
+        if *tries >= TRIES && self.note(due, lost).await.is_ok() {
+            return AttemptOutcome::Done;
+        }
+        AttemptOutcome::RetryAfter(RETRY_PAUSE)
+    }
+}
+
+impl Repositories {
+    pub(crate) fn new(proposer: &Proposer, context: &ClusterContext, one_offs: &OneOffs) -> Self {
+        Self {
+            proposer: proposer.clone(),
+            context: context.clone(),
+            one_offs: one_offs.clone(),
+        }
+    }
+
+    async fn once(&self, due: &DueFetch) -> Result<(), RetryReason> {
+        let Some((workspace, name)) = self.place(due) else {
+            return Ok(());
+        };
+        if due.wanted.is_closed {
+            if self.is_own(due, &workspace) {
+                self.remove_workspace(&workspace).await?;
+            }
+            return self.note(due, Outcome::default()).await;
+        }
+        if due.pull_request != BRANCH {
+            self.make_preview(due, &workspace, &name).await?;
+        }
+        let outcome = self.fetch(due, workspace, name).await?;
+        self.note(due, outcome).await
+    }
+
+    /// The workspace and name under which it is deployed; none if it is not wanted now.
+    fn place(&self, due: &DueFetch) -> Option<(WorkspaceStub, ApplicationName)> {
+        self.context.replica.read(|state| {
+            state.repository(due.application).ok()?;
+            let application = state.applications().get(&due.application)?;
+            let name = application.name.clone();
+            let workspaces = state.workspaces();
+            let workspace = workspaces
+                .into_iter()
+                .find(|one| one.id == application.workspace)?;
+            let stub = match due.pull_request {
+                BRANCH => workspace.stub,
+                number => preview_of(&name, &workspace.stub, number)?,
+            };
+            Some((stub, name))
+        })
+    }
+
+    async fn propose(&self, command: Command) -> Result<command::Outcome, RetryReason> {
+        self.proposer
+            .propose(command)
+            .await?
+            .map_err(RetryReason::Refused)
+    }
+
+    /// Fetches and deploys.
+    async fn fetch(
+        &self,
+        due: &DueFetch,
+        workspace: WorkspaceStub,
+        application: ApplicationName,
+    ) -> Result<Outcome, RetryReason> {
+        let order = self.context.replica.read(|state| {
+            let repository = state.repository(due.application).ok()?;
+            let secrets = Secrets::open(&repository.secrets, &self.context)?;
+            let branch = due.wanted.branch.as_ref().or(repository.branch.as_ref());
+            Some(FetchOrder {
+                url: repository.url.clone(),
+                branch: branch.cloned(),
+                folder: repository.folder.clone(),
+                keys: secrets.keys,
+                forge: due.wanted.forge,
+            })
+        });
+        let Some(order) = order else {
+            let why = "could not decrypt its keys: connect the repository again";
+            return Ok(Outcome {
+                failure: Some(why.to_owned()),
+                ..Outcome::default()
+            });
+        };
+        let url = order.url.clone();
+        // An older `pm` would ignore the folder and deploy the whole repository, but it refuses this flag.
+        let guard = (!order.folder.is_default()).then(|| "--folder".to_owned());
+        let order =
+            serde_json::to_string(&order).map_err(|error| RetryReason::Lost(error.to_string()))?;
+        let token = self.let_in(&workspace, &application).await?;
+        let arguments = ["git", "fetch", application.as_str()];
+        let task = DelegatedTask {
+            arguments: arguments
+                .map(str::to_owned)
+                .into_iter()
+                .chain(guard)
+                .collect(),
+            secrets: BTreeMap::from([("PM_TOKEN", token.clone()), (ORDER, Secret::new(order))]),
+            workspace,
+            application,
+        };
+        let outcome = tokio::select! {
+            outcome = self.follow(task) => outcome,
+            () = self.disconnected(due.application, &url) => {
+                Err(RetryReason::Lost("the repository was disconnected".to_owned()))
+            }
+        };
+        self.let_out(&token).await;
+        outcome
+    }
+
+    /// Resolves when the application is disconnected from this address.
+    async fn disconnected(&self, application: ApplicationId, url: &str) {
+        let look = |state: &State| {
+            let repository = state.repository(application);
+            let is_connected = repository.is_ok_and(|repository| repository.url == url);
+            (!is_connected).then_some(())
+        };
+        self.context.replica.wait_for(look).await;
+    }
+
+    async fn follow(&self, task: DelegatedTask) -> Result<Outcome, RetryReason> {
+        let done = self.one_offs.run_task(task, stream::empty()).await?;
+        let done = done.finish().await;
+        let Some(code) = done.end.code else {
+            return Err(RetryReason::Lost(done.end.message.unwrap_or_default()));
+        };
+        let errors = String::from_utf8_lossy(&done.errors).trim().to_owned();
+        Ok(Outcome {
+            // This is also known if the commit could not be deployed, unless the task failed earlier.
+            fetched: serde_json::from_slice(&done.output).unwrap_or_default(),
+            failure: Some(errors).filter(|_| code != 0),
+        })
+    }
+
+    /// Creates the token with which a task can deploy this application, and no other.
+    async fn let_in(
+        &self,
+        workspace: &WorkspaceStub,
+        application: &ApplicationName,
+    ) -> Result<Secret, RetryReason> {
+        let place = |state: &State| state.place_of_deployment(workspace, application);
+        let scope = self.context.replica.read(place);
+        let scope =
+            scope.ok_or_else(|| RetryReason::Lost("its workspace was just deleted".to_owned()))?;
+        let no_chance = || RetryReason::Lost("could not generate random bytes".to_owned());
+        let (token, mark) = (random_key(), random_key());
+        let (token, mark) = token.zip(mark).ok_or_else(no_chance)?;
+        let mark: String = mark.chars().take(6).collect();
+        let command = Command::CreateToken(CreateToken {
+            name: format!("repository of {application} {mark}"),
+            hash: Digest::of(token.as_bytes()),
+            role: UserRole::Developer,
+            scope,
+            expires: Some(wall_clock().after(TOKEN_LIFE)),
+            owner: None,
+        });
+        self.propose(command).await?;
+        Ok(Secret::new(token))
+    }
+
+    async fn let_out(&self, token: &Secret) {
+        let hash = Digest::of(token.reveal().as_bytes());
+        let find = |state: &State| Some(state.access_token(hash.as_str())?.id);
+        let Some(token) = self.context.replica.read(find) else {
+            return;
+        };
+        if let Err(error) = self
+            .propose(Command::RevokeToken(RevokeToken { token }))
+            .await
+        {
+            tracing::debug!(%error, "could not revoke the token of a fetch: it will expire");
+        }
+    }
+
+    async fn note(&self, due: &DueFetch, outcome: Outcome) -> Result<(), RetryReason> {
+        let Outcome { fetched, failure } = outcome;
+        let command = Command::NoteFetch(NoteFetch {
+            application: due.application,
+            pull_request: due.pull_request,
+            asked: due.wanted.asked,
+            fetched,
+            failure,
+        });
+        match self.propose(command).await {
+            // The result is not needed any longer.
+            Ok(_) | Err(RetryReason::Refused(_)) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+}

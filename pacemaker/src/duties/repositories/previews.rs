@@ -1,0 +1,187 @@
+//! Workspaces of pull requests: created with the settings of the application that the pull request changes, and
+//! deleted with everything in them.
+
+use std::collections::BTreeMap;
+
+use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
+use common::workspace::PREVIEW_OF;
+use pacemaker_core::State;
+use pacemaker_core::applications::DueFetch;
+use pacemaker_core::command::{
+    ChangeSettings, Command, ConnectRepository, CreateWorkspace, DeleteApplication,
+    DeleteWorkspace, SettingChanges,
+};
+use pacemaker_core::records::users::Scope;
+
+use super::{Repositories, RetryReason};
+use crate::duties::runner::{AttemptOutcome, Duty};
+
+/// The workspace that does not appear in the names of others.
+const DEFAULT_WORKSPACE: &str = "default";
+/// The longest name of a workspace in hostnames.
+const LABEL_MAX_BYTES: usize = 63;
+
+/// The duty to delete the workspaces of pull requests whose application is disconnected from its repository.
+#[derive(Clone, Debug)]
+pub(crate) struct AbandonedPreviews(pub(crate) Repositories);
+
+impl Duty for AbandonedPreviews {
+    type Key = WorkspaceStub;
+    type Task = WorkspaceStub;
+    const AT_ONCE: usize = 4;
+
+    fn due(&mut self, state: &State) -> Vec<(WorkspaceStub, WorkspaceStub)> {
+        let workspaces = state.workspaces().into_iter();
+        let abandoned = workspaces.filter(|one| {
+            let owner = one.tags.get(PREVIEW_OF).and_then(serde_json::Value::as_u64);
+            owner.is_some_and(|owner| state.repository(ApplicationId(owner)).is_err())
+        });
+        abandoned.map(|one| (one.stub.clone(), one.stub)).collect()
+    }
+
+    async fn attempt(&self, stub: &mut WorkspaceStub) -> AttemptOutcome {
+        if let Err(error) = self.0.remove_workspace(stub).await {
+            tracing::debug!(workspace = %stub, %error, "could not remove a preview yet: trying again");
+        }
+        AttemptOutcome::Done
+    }
+}
+
+impl Repositories {
+    /// Creates the workspace of a pull request, with the settings of the application that it changes.
+    pub(super) async fn make_preview(
+        &self,
+        due: &DueFetch,
+        stub: &WorkspaceStub,
+        name: &ApplicationName,
+    ) -> Result<(), RetryReason> {
+        let made = self.propose(Command::CreateWorkspace(CreateWorkspace {
+            name: format!("Pull request {} of {name}", due.pull_request),
+            stub: stub.clone(),
+            // If another application has a workspace of this name, this is refused.
+            tags: BTreeMap::from([(PREVIEW_OF.to_owned(), due.application.0.into())]),
+        }));
+        made.await?;
+        let settings = self.context.replica.read(|state| {
+            let is_new = matches!(
+                state.place_of_deployment(stub, name),
+                Some(Scope::Workspace(_))
+            );
+            state
+                .settings_to_copy(due.application, stub)
+                .filter(|_| is_new)
+        });
+        match settings {
+            Some(settings) => self
+                .propose(Command::ChangeSettings(settings))
+                .await
+                .map(drop),
+            None => Ok(()),
+        }
+    }
+
+    async fn change_settings(
+        &self,
+        stub: &WorkspaceStub,
+        name: &ApplicationName,
+        changes: BTreeMap<Option<InstanceTypeName>, SettingChanges>,
+    ) -> Result<(), RetryReason> {
+        let command = Command::ChangeSettings(ChangeSettings {
+            workspace: stub.clone(),
+            application: name.clone(),
+            changes: changes.into_iter().collect(),
+        });
+        self.propose(command).await.map(drop)
+    }
+
+    /// True for a workspace that was made for pull requests of this application.
+    pub(super) fn is_own(&self, due: &DueFetch, stub: &WorkspaceStub) -> bool {
+        self.context.replica.read(|state| {
+            let mut workspaces = state.workspaces().into_iter();
+            workspaces.any(|one| {
+                one.stub == *stub && one.tags.get(PREVIEW_OF) == Some(&due.application.0.into())
+            })
+        })
+    }
+
+    /// Deletes a workspace with everything in it, one step at a time.
+    pub(super) async fn remove_workspace(&self, stub: &WorkspaceStub) -> Result<(), RetryReason> {
+        let found = self.context.replica.read(|state| {
+            let mut workspaces = state.workspaces().into_iter();
+            let workspace = workspaces.find(|one| one.stub == *stub)?.id;
+            let mut applications = state.applications().values();
+            let application = applications.find(|one| one.workspace == workspace);
+            let is_connected = application.is_some_and(|one| state.repository(one.id).is_ok());
+            Some((application.cloned(), is_connected))
+        });
+        let Some((application, is_connected)) = found else {
+            return Ok(());
+        };
+        let Some(application) = application else {
+            let command = Command::DeleteWorkspace(DeleteWorkspace {
+                workspace: stub.clone(),
+            });
+            return self.propose(command).await.map(drop);
+        };
+        if is_connected {
+            let command = Command::ConnectRepository(ConnectRepository {
+                workspace: stub.clone(),
+                application: application.name,
+                repository: None,
+            });
+            self.propose(command).await?;
+        } else if application.versions.is_empty() {
+            let mut changes: BTreeMap<Option<InstanceTypeName>, SettingChanges> = BTreeMap::new();
+            for (instance_type, variable, _) in application.settings().iter() {
+                let own = changes.entry(instance_type.cloned()).or_default();
+                own.insert(variable.clone(), None);
+            }
+            self.change_settings(stub, &application.name, changes)
+                .await?;
+        } else if application.job.is_none() {
+            let command = Command::DeleteApplication(DeleteApplication {
+                application: application.id,
+            });
+            self.propose(command).await?;
+        }
+        Err(RetryReason::Removing)
+    }
+}
+
+/// The name of a pull request's workspace: `shop-pr-12`, or `shop-test-pr-12` for the application in workspace `test`.
+pub(super) fn preview_of(
+    name: &ApplicationName,
+    workspace: &WorkspaceStub,
+    pull_request: u64,
+) -> Option<WorkspaceStub> {
+    let end = match workspace.as_str() {
+        DEFAULT_WORKSPACE => format!("-pr-{pull_request}"),
+        workspace => format!("-{workspace}-pr-{pull_request}"),
+    };
+    let letters = name.as_str().to_ascii_lowercase();
+    let letters = letters.chars().map(|letter| match letter {
+        'a'..='z' | '0'..='9' => letter,
+        _ => '-',
+    });
+    let room = LABEL_MAX_BYTES.saturating_sub(end.len());
+    let beginning: String = letters.take(room).collect();
+    let stub = format!("{}{end}", beginning.trim_matches('-'));
+    WorkspaceStub::parse(stub.trim_start_matches('-')).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn workspaces_of_pull_requests_are_names_in_hostnames() {
+        let of = |name: &str, workspace: &str| {
+            let name = ApplicationName::parse(name).unwrap();
+            let workspace = WorkspaceStub::parse(workspace).unwrap();
+            preview_of(&name, &workspace, 12).unwrap().to_string()
+        };
+        assert_eq!(of("shop", "default"), "shop-pr-12");
+        assert_eq!(of("My.Shop", "test"), "my-shop-test-pr-12");
+        assert!(of(&"a".repeat(60), "test").len() <= LABEL_MAX_BYTES);
+    }
+}

@@ -1,0 +1,209 @@
+//! One loop for the leader's work: it finds what is due, does it, and tries again after a failure.
+//!
+//! To add a duty, implement [`Duty`] next to its subject, and add its line to `start_duties` in `start.rs`.
+//!
+//! A duty's tasks run only while this pacemaker leads. The next leader finds what is still due in the state, and starts
+//! again. So a task must be repeatable, and must record its result in the log.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use host::bugs::contain;
+use pacemaker_core::State;
+use pacemaker_core::command::Command;
+use pacemaker_core::records::users::{Author, PLATFORM};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, MissedTickBehavior};
+use tokio_util::sync::CancellationToken;
+
+use crate::auth::random::random_key;
+use crate::consensus::replica::Replica;
+use crate::raft::Proposer;
+
+/// The longest time between two looks at the state: some tasks become due without a change.
+const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+/// The pause before a new leader tries again to catch up with earlier ones.
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
+/// The pause after a panic: long, because it probably happens again.
+const PANIC_PAUSE: Duration = Duration::from_secs(60);
+
+/// Work of one kind that the leader does.
+pub(crate) trait Duty: Clone + Send + Sync + 'static {
+    /// Identifies a task: two with the same key never run at once.
+    type Key: Clone + Ord + Send + 'static;
+    /// A task, and what it remembers between attempts.
+    type Task: Send + 'static;
+
+    /// The most tasks at once, including those that wait for another attempt.
+    const AT_ONCE: usize = usize::MAX;
+    /// The time between a change and the next look at the state, which changes constantly under load.
+    const LOOK_PAUSE: Duration = Duration::from_millis(100);
+
+    /// Called on a new clone whenever this pacemaker begins to lead.
+    fn begin(&mut self, _term: u64) {}
+
+    /// Finds the tasks that are due. Those that are already running may be among them.
+    fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)>;
+
+    /// Tries to complete a task. After a pause, it may no longer be due.
+    fn attempt(&self, task: &mut Self::Task) -> impl Future<Output = AttemptOutcome> + Send;
+}
+
+/// Proposes a command that a duty has decided on, with the platform as its author in the audit log.
+pub(crate) async fn propose_as_platform(
+    proposer: &Proposer,
+    command: Command,
+) -> Result<(), String> {
+    let key = random_key().ok_or("could not generate a key")?;
+    let author = Author {
+        name: PLATFORM.to_owned(),
+        address: None,
+    };
+    match proposer
+        .propose(command.with_key(key).with_author(Some(author)))
+        .await
+    {
+        Ok(outcome) => outcome.map(drop).map_err(|rejection| rejection.to_string()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// What follows an attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AttemptOutcome {
+    /// The task ends. If it is still due, it starts again.
+    Done,
+    /// Another attempt, after this pause.
+    RetryAfter(Duration),
+}
+
+/// What the loops of all duties need.
+#[derive(Clone, Debug)]
+pub(crate) struct DutyLoop {
+    pub(crate) proposer: Proposer,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) shutdown: CancellationToken,
+}
+
+impl DutyLoop {
+    /// Carries out a duty whenever this pacemaker leads, until `shutdown`.
+    pub(crate) async fn run<D: Duty>(self, duty: D) {
+        loop {
+            let status = self.proposer.status();
+            tokio::select! {
+                () = self.shutdown.cancelled() => return,
+                () = self.proposer.leadership_changed(status) => {}
+                () = self.lead(duty.clone(), status.term), if status.is_leader => {}
+            }
+        }
+    }
+
+    async fn lead<D: Duty>(&self, mut duty: D, term: u64) {
+        // What earlier leaders have done must not be done again.
+        while let Err(error) = self.proposer.barrier_as_leader().await {
+            tracing::debug!(%error, "could not catch up with earlier leaders yet: trying again");
+            tokio::time::sleep_until(Instant::now() + CATCH_UP_PAUSE).await;
+        }
+        duty.begin(term);
+        // The panic hook has logged the bug. Afterwards, the duty begins again.
+        if contain(work(duty, &self.replica)).await.is_err() {
+            tokio::time::sleep_until(Instant::now() + PANIC_PAUSE).await;
+        }
+    }
+}
+
+/// Starts the tasks that are due, and stops all of them when it is dropped.
+async fn work<D: Duty>(mut duty: D, replica: &Replica) {
+    let mut changes = replica.changes();
+    let mut clock = tokio::time::interval(LOOK_INTERVAL);
+    clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut tasks = JoinSet::new();
+    let mut running = BTreeSet::new();
+    loop {
+        // A task that has ended may be due again, and a duty may name it only once.
+        while let Some(Ok(key)) = tasks.try_join_next() {
+            running.remove(&key);
+        }
+        for (key, task) in replica.read(|state| duty.due(state)) {
+            if running.len() < D::AT_ONCE && running.insert(key.clone()) {
+                tasks.spawn(complete(duty.clone(), task).map(|()| key));
+            }
+        }
+        tokio::select! {
+            Some(Ok(key)) = tasks.join_next() => {
+                running.remove(&key);
+            }
+            _ = changes.changed() => {}
+            _ = clock.tick() => {}
+        }
+        tokio::time::sleep_until(Instant::now() + D::LOOK_PAUSE).await;
+    }
+}
+
+async fn complete<D: Duty>(duty: D, mut task: D::Task) {
+    loop {
+        let pause = match contain(duty.attempt(&mut task)).await {
+            Ok(AttemptOutcome::Done) => return,
+            Ok(AttemptOutcome::RetryAfter(pause)) => pause,
+            Err(_) => {
+                tracing::error!("a task of the leader panicked: trying again in a minute");
+                PANIC_PAUSE
+            }
+        };
+        tokio::time::sleep_until(Instant::now() + pause).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use super::*;
+
+    /// Three tasks, of which the first attempt panics and the second fails.
+    #[derive(Clone)]
+    struct FailingDuty(Arc<[AtomicU32; 3]>);
+
+    impl Duty for FailingDuty {
+        type Key = usize;
+        type Task = usize;
+        const AT_ONCE: usize = 2;
+
+        fn due(&mut self, _: &State) -> Vec<(usize, usize)> {
+            let attempts = self.0.iter().enumerate();
+            let due = attempts.filter(|(_, attempts)| attempts.load(Ordering::Relaxed) < 3);
+            due.map(|(number, _)| (number, number)).collect()
+        }
+
+        async fn attempt(&self, task: &mut usize) -> AttemptOutcome {
+            match self.0[*task].fetch_add(1, Ordering::Relaxed) {
+                0 => panic!("a defect"),
+                1 => AttemptOutcome::RetryAfter(PANIC_PAUSE),
+                _ => AttemptOutcome::Done,
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn tasks_are_repeated_until_they_are_done_a_few_at_once() {
+        let duty = FailingDuty(Arc::default());
+        let attempts = || {
+            let attempts = duty.0.iter();
+            attempts
+                .map(|attempts| attempts.load(Ordering::Relaxed))
+                .collect::<Vec<_>>()
+        };
+        let replica = Replica::default();
+        let mut working = std::pin::pin!(work(duty.clone(), &replica));
+
+        let early = tokio::time::timeout(PANIC_PAUSE / 2, &mut working).await;
+        assert!(early.is_err());
+        assert_eq!(attempts(), [1, 1, 0], "only two at once");
+
+        let late = tokio::time::timeout(PANIC_PAUSE * 10, &mut working).await;
+        assert!(late.is_err());
+        assert_eq!(attempts(), [3, 3, 3], "none after it was done");
+    }
+}

@@ -1,0 +1,113 @@
+//! The duty that spreads a type whose instances are all on one node, while other nodes could run some.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use common::id::InstanceId;
+use pacemaker_core::State;
+use pacemaker_core::command::{Command, MoveInstance};
+use pacemaker_core::instances::{MoveProgress, TypeKey};
+use tokio::time::Instant;
+
+use super::runner::{AttemptOutcome, Duty, propose_as_platform};
+use crate::consensus::replica::Replica;
+use crate::leader::Leader;
+use crate::raft::Proposer;
+
+/// For how many TTLs another node must have been available. A machine that comes and goes gets no instances.
+const SETTLED_TTLS: u32 = 10;
+/// The least time between two attempts for the same type, because its replacement may fail again.
+const RETRY_PAUSE: Duration = Duration::from_secs(10 * 60);
+/// The time between two looks at a move in progress.
+const MOVE_PAUSE: Duration = Duration::from_millis(500);
+/// The timeout for a move, before the next type gets its turn: longer than the usual `start_timeout`.
+const MOVE_PATIENCE: Duration = Duration::from_secs(10 * 60);
+
+/// Spreads crowded types, one instance at a time.
+#[derive(Clone, Debug)]
+pub(crate) struct Spreading {
+    proposer: Proposer,
+    leader: Leader,
+    replica: Arc<Replica>,
+    /// From when each crowded type may be spread.
+    due_at: BTreeMap<TypeKey, Instant>,
+    /// When each type was last tried.
+    tried: Arc<Mutex<BTreeMap<TypeKey, Instant>>>,
+}
+
+/// The spreading of one type, with the instance that was last moved, and when.
+pub(crate) type SpreadingTask = (TypeKey, Option<(InstanceId, Instant)>);
+
+impl Spreading {
+    pub(crate) fn new(proposer: &Proposer, leader: &Leader, replica: &Arc<Replica>) -> Self {
+        Self {
+            proposer: proposer.clone(),
+            leader: leader.clone(),
+            replica: Arc::clone(replica),
+            due_at: BTreeMap::new(),
+            tried: Arc::default(),
+        }
+    }
+}
+
+impl Duty for Spreading {
+    type Key = TypeKey;
+    type Task = SpreadingTask;
+
+    const AT_ONCE: usize = 1;
+    /// Each look examines all instances.
+    const LOOK_PAUSE: Duration = Duration::from_secs(2);
+
+    fn due(&mut self, state: &State) -> Vec<(TypeKey, SpreadingTask)> {
+        let now = Instant::now();
+        let settled = now + state.settings().node_ttl.duration() * SETTLED_TTLS;
+        let crowded = state.crowded_types().into_iter();
+        let crowded = crowded.map(|key| (self.due_at.get(&key).copied().unwrap_or(settled), key));
+        self.due_at = crowded.map(|(at, key)| (key, at)).collect();
+        let mut tried = self.tried.lock().unwrap_or_else(PoisonError::into_inner);
+        tried.retain(|_, at| at.elapsed() < RETRY_PAUSE);
+        let due = self
+            .due_at
+            .iter()
+            .filter(|(key, at)| **at <= now && !tried.contains_key(*key));
+        due.map(|(key, _)| (key.clone(), (key.clone(), None)))
+            .collect()
+    }
+
+    async fn attempt(&self, (key, last): &mut SpreadingTask) -> AttemptOutcome {
+        if let Some((instance, since)) = *last {
+            match self.replica.read(|state| state.move_progress(instance)) {
+                MoveProgress::Moving if since.elapsed() < MOVE_PATIENCE => {
+                    return AttemptOutcome::RetryAfter(MOVE_PAUSE);
+                }
+                MoveProgress::Moving | MoveProgress::Staying => return AttemptOutcome::Done,
+                MoveProgress::Moved => {}
+            }
+        }
+        let Ok(sightings) = self.leader.sightings_here().await else {
+            return AttemptOutcome::Done;
+        };
+        // Also if nothing can move now, so that the other types get their turn.
+        let now = Instant::now();
+        self.tried
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(key.clone(), now);
+        let Some(next) = self
+            .replica
+            .read(|state| state.next_spreading_move(key, &sightings))
+        else {
+            return AttemptOutcome::Done;
+        };
+        let (instance, to) = (next.instance, next.to);
+        let command = Command::MoveInstance(MoveInstance { instance, to });
+        if let Err(reason) = propose_as_platform(&self.proposer, command).await {
+            tracing::debug!(%instance, reason, "could not move an instance");
+            return AttemptOutcome::Done;
+        }
+        tracing::info!(%instance, %to, "moving an instance, because all of its type were on one node");
+        *last = Some((instance, now));
+        AttemptOutcome::RetryAfter(MOVE_PAUSE)
+    }
+}

@@ -1,0 +1,155 @@
+//! The duty that watches the servers of each database with a standby, and gives them their roles.
+//!
+//! It talks to their supervisors directly, so it works while agents are dead. The decisions are in the core.
+
+use std::io;
+use std::time::Duration;
+
+use common::id::ApplicationId;
+use common::time::Timestamp;
+use futures_util::future::join_all;
+use host::bugs::contain;
+use pacemaker_client::supervisor::ask;
+use pacemaker_core::State;
+use pacemaker_core::command::Command;
+use pacemaker_core::records::services::ServiceReference;
+use pacemaker_core::services::standby::{ReplicationStep, ServerSightings};
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+use super::runner::{AttemptOutcome, Duty, propose_as_platform};
+use crate::context::ClusterContext;
+use crate::raft::Proposer;
+use crate::services::password;
+use crate::storage::backups::BackupKeeper;
+
+/// The time limit for a server's response. A round that waits this long still fits into a lease twice.
+const RESPONSE_LIMIT: Duration = Duration::from_secs(1);
+/// The pause between two rounds.
+const ROUND_PAUSE: Duration = Duration::from_millis(250);
+/// The same for a short time after a decision, because clients may be waiting.
+const SHORT_PAUSE: Duration = Duration::from_millis(30);
+const SHORT_PAUSES_FOR: Duration = Duration::from_secs(1);
+
+/// The longest time for which the archive may delay a standby.
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Watches the databases that have a standby.
+#[derive(Clone, Debug)]
+pub(crate) struct Standbys {
+    pub(crate) proposer: Proposer,
+    pub(crate) context: ClusterContext,
+    pub(crate) backups: BackupKeeper,
+}
+
+/// The watch over one database.
+#[derive(Debug)]
+pub(crate) struct Watch {
+    server: ApplicationId,
+    seen: ServerSightings,
+    began: Instant,
+    decided: Instant,
+    /// The round of the archive that precedes a confirmation, with its epoch.
+    archiving: Option<(u64, JoinHandle<()>)>,
+}
+
+impl Duty for Standbys {
+    type Key = ApplicationId;
+    type Task = Watch;
+
+    /// Each look examines all applications.
+    const LOOK_PAUSE: Duration = Duration::from_millis(500);
+
+    fn due(&mut self, state: &State) -> Vec<(ApplicationId, Watch)> {
+        let now = Instant::now();
+        let watch = |server| Watch {
+            server,
+            seen: ServerSightings::default(),
+            began: now,
+            decided: now,
+            archiving: None,
+        };
+        state
+            .replicated_servers()
+            .into_iter()
+            .map(|server| (server, watch(server)))
+            .collect()
+    }
+
+    async fn attempt(&self, watch: &mut Watch) -> AttemptOutcome {
+        let (
+            ClusterContext {
+                replica, sealer, ..
+            },
+            server,
+        ) = (&self.context, watch.server);
+        let round = replica.read(|state| {
+            let known = state
+                .applications()
+                .get(&server)
+                .filter(|one| one.replication.is_some())?;
+            Some((
+                known.serves.clone()?,
+                state.instructions(server, &watch.seen),
+            ))
+        });
+        let Some((served, instructions)) = round else {
+            return AttemptOutcome::Done;
+        };
+        let password = &password(sealer, served.application, &served.service);
+        let responses = instructions.iter().map(|one| async move {
+            let status = async {
+                ask(one.address?, password, &one.request, RESPONSE_LIMIT)
+                    .await
+                    .ok()
+            };
+            (one.node, status.await)
+        });
+        let responses = join_all(responses).await;
+        let now = u64::try_from(watch.began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        watch.seen.note(Timestamp(now), responses);
+        let Some(command) = replica.read(|state| state.replication_step(server, &watch.seen))
+        else {
+            let is_recent = watch.decided.elapsed() < SHORT_PAUSES_FOR;
+            return AttemptOutcome::RetryAfter(if is_recent { SHORT_PAUSE } else { ROUND_PAUSE });
+        };
+        let step = command.step.clone();
+        if step == ReplicationStep::Confirm && !self.has_archived(watch, served, command.epoch) {
+            return AttemptOutcome::RetryAfter(SHORT_PAUSE);
+        }
+        if let Err(reason) =
+            propose_as_platform(&self.proposer, Command::StepReplication(command)).await
+        {
+            tracing::debug!(%server, reason, "could not record a decision about a standby");
+            return AttemptOutcome::RetryAfter(ROUND_PAUSE);
+        }
+        tracing::info!(%server, ?step, "recorded a decision about the standby of a database");
+        if matches!(
+            step,
+            ReplicationStep::Promote(_) | ReplicationStep::Place(_)
+        ) {
+            watch.seen.restart_clocks();
+        }
+        watch.decided = Instant::now();
+        AttemptOutcome::RetryAfter(Duration::ZERO)
+    }
+}
+
+impl Standbys {
+    /// A new standby lacks the log from before its copy, so that is archived before it may take over. Returns false while
+    /// this is in progress.
+    fn has_archived(&self, watch: &mut Watch, served: ServiceReference, epoch: u64) -> bool {
+        watch.archiving.take_if(|(begun, _)| *begun != epoch);
+        let (_, task) = watch.archiving.get_or_insert_with(|| {
+let (backups, now) = (self.backups.clone(), self.context.replica.now());
+let key = (served.application, served.service);
+(epoch, tokio::spawn(async move {
+let archived = tokio::time::timeout(ARCHIVE_TIMEOUT, contain(backups.archive_until(&key, now))).await;
+if let Err(error) = archived.map_err(io::Error::from).flatten().flatten() {
+tracing::warn!(application = %key.0, %error, "could not archive the log that a new standby lacks");
+}
+}))
+});
+        task.is_finished()
+    }
+}

@@ -1,0 +1,242 @@
+//! Users, groups and their roles.
+
+use std::sync::Arc;
+
+use common::api::NoQuery;
+use common::api::users::{
+    GROUPS, GroupView, INVITATION_TTL_MAX, INVITE, InvitePerson, LIST, LoginKind, PROVIDER,
+    PersonView, ProviderView, REMOVE, RemovalQuery, RoleView, SET_PROVIDER, SET_ROLE, SetRole,
+    usual_claim,
+};
+use common::id::{ApplicationId, WorkspaceStub};
+use common::user::PersonName;
+use http::StatusCode;
+use pacemaker_client::openid::issuer_url;
+use pacemaker_core::State;
+use pacemaker_core::command::{self, Command, RemovePerson, SetProvider};
+use pacemaker_core::records::users::{Grant, Person, Provider, Scope};
+use pacemaker_core::users::Grantee;
+
+use crate::http::Api;
+use crate::http::endpoint::{Call, Route, typed};
+use crate::http::error::{ApiResult, Failure};
+
+pub(crate) fn endpoints() -> Vec<Route> {
+    vec![
+        typed(&LIST, list),
+        typed(&INVITE, invite),
+        typed(&REMOVE, remove),
+        typed(&SET_ROLE, set_role),
+        typed(&GROUPS, groups),
+        typed(&SET_PROVIDER, set_provider),
+        typed(&PROVIDER, provider),
+    ]
+}
+
+async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<PersonView>> {
+    Ok(api.replica.read(|state| {
+        let persons = state.people().persons.iter();
+        persons
+            .map(|(name, person)| view(state, name, person))
+            .collect()
+    }))
+}
+
+fn view(state: &State, name: &PersonName, person: &Person) -> PersonView {
+    let sessions = state.people().sessions.values();
+    let sessions = sessions.filter(|session| session.person == *name).count();
+    let (tokens, _) = state.access_tokens();
+    let own = tokens
+        .into_iter()
+        .filter(|token| token.owner.as_ref() == Some(name));
+    PersonView {
+        name: name.clone(),
+        roles: roles(state, &state.grants_of(person)),
+        groups: person.groups.iter().cloned().collect(),
+        logs_in: match (&person.subject, &person.password) {
+            (Some(_), _) => LoginKind::Provider,
+            (None, Some(_)) => LoginKind::Password,
+            (None, None) => LoginKind::Invited,
+        },
+        has_second_factor: person.second_factor.is_some(),
+        invited_until: person.invitation.as_ref().map(|one| one.expires),
+        created: person.created,
+        created_by: person.by.clone(),
+        last_login: person.last_login,
+        sessions: u64::try_from(sessions).unwrap_or(u64::MAX),
+        tokens: own.map(|token| token.name).collect(),
+    }
+}
+
+/// Roles as people read them.
+pub(crate) fn roles(state: &State, grants: &[Grant]) -> Vec<RoleView> {
+    let view = |grant: &Grant| {
+        let (workspace, application) = state.place_in_words(grant.scope);
+        let is_gone = grant.scope != Scope::Cluster && workspace.is_none();
+        RoleView {
+            role: grant.role,
+            workspace,
+            application: match is_gone {
+                true => Some("(deleted)".to_owned()),
+                false => application.map(|name| name.to_string()),
+            },
+        }
+    };
+    grants.iter().map(view).collect()
+}
+
+/// The scope of a role or a token.
+pub(crate) fn scope(
+    state: &State,
+    workspace: Option<&WorkspaceStub>,
+    application: Option<ApplicationId>,
+) -> ApiResult<Scope> {
+    let place = match (workspace, application) {
+        (None, None) => Some(Scope::Cluster),
+        (Some(stub), None) => state.place_of_workspace(stub),
+        (None, Some(id)) => state
+            .applications()
+            .contains_key(&id)
+            .then_some(Scope::Application(id)),
+        (Some(_), Some(_)) => {
+            return Err(invalid(
+                "Give either a workspace or an application: each application belongs to a workspace anyway.",
+            ));
+        }
+    };
+    place.ok_or_else(|| no_place(workspace, application))
+}
+
+/// The place does not exist, or the caller may not know of it.
+pub(crate) fn no_place(
+    workspace: Option<&WorkspaceStub>,
+    application: Option<ApplicationId>,
+) -> Failure {
+    if let Some(stub) = workspace {
+        let text = format!("There is no workspace `{stub}`; `pm workspace list` lists all.");
+        return Failure::not_found("workspace_not_found", text);
+    }
+    let id = application.unwrap_or_default();
+    let text = format!("There is no application {id}; `pm status` lists all.");
+    Failure::not_found("application_not_found", text)
+}
+
+pub(super) fn invalid(why: impl Into<String>) -> Failure {
+    let status = StatusCode::UNPROCESSABLE_ENTITY;
+    Failure::new(status, "invalid", "A value is not allowed.", why)
+}
+
+async fn invite(api: Arc<Api>, call: Call<(), NoQuery, InvitePerson>) -> ApiResult<PersonView> {
+    let request = call.body;
+    if request.ttl.0 == 0 || request.ttl > INVITATION_TTL_MAX {
+        let why = format!("An invitation can be valid for {INVITATION_TTL_MAX} at most.");
+        return Err(invalid(why));
+    }
+    let grant = match &request.role {
+        Some(given) => Some(Grant {
+            role: given.role,
+            scope: api
+                .replica
+                .read(|state| scope(state, given.workspace.as_ref(), given.application))?,
+        }),
+        None => None,
+    };
+    let person = request.name.clone();
+    let command = Command::InvitePerson(command::InvitePerson {
+        person: request.name,
+        hash: request.hash,
+        ttl: request.ttl,
+        grant,
+    });
+    api.propose(call.key.once(command)).await?;
+    let known = api.replica.read(|state| {
+        let known = state.people().persons.get(&person)?;
+        Some(view(state, &person, known))
+    });
+    known.ok_or_else(|| {
+        Failure::not_found("person_not_found", "The user was removed in the meantime.")
+    })
+}
+
+async fn remove(api: Arc<Api>, call: Call<PersonName, RemovalQuery>) -> ApiResult<()> {
+    let command = Command::RemovePerson(RemovePerson {
+        person: call.path,
+        keeps_tokens: call.query.keep_tokens.unwrap_or_default(),
+    });
+    api.propose(call.key.once(command)).await?;
+    Ok(())
+}
+
+async fn set_role(api: Arc<Api>, call: Call<(), NoQuery, SetRole>) -> ApiResult<()> {
+    let request = call.body;
+    let of = match (request.person, request.group) {
+        (Some(person), None) => Grantee::Person(person),
+        (None, Some(group)) => Grantee::Group(group),
+        (Some(_), Some(_)) | (None, None) => {
+            return Err(invalid("Give either a `person` or a `group`."));
+        }
+    };
+    let scope = api
+        .replica
+        .read(|state| scope(state, request.workspace.as_ref(), request.application))?;
+    let command = Command::SetRole(command::SetRole {
+        of,
+        role: request.role,
+        scope,
+    });
+    api.propose(call.key.once(command)).await?;
+    Ok(())
+}
+
+async fn groups(api: Arc<Api>, _: Call) -> ApiResult<Vec<GroupView>> {
+    Ok(api.replica.read(|state| {
+        let groups = state.people().groups.iter();
+        let view = |(name, grants): (&String, &Vec<Grant>)| GroupView {
+            name: name.clone(),
+            roles: roles(state, grants),
+        };
+        groups.map(view).collect()
+    }))
+}
+
+async fn set_provider(api: Arc<Api>, call: Call<(), NoQuery, ProviderView>) -> ApiResult<()> {
+    let request = call.body;
+    let provider = match request.issuer {
+        None => None,
+        Some(issuer) => {
+            issuer_url(&issuer).map_err(|error| invalid(format!("{error}.")))?;
+            if request.client.is_empty() || request.groups_claim.is_empty() {
+                return Err(invalid(
+                    "`client`, the cluster's ID at the provider, and `groups_claim` must not be empty.",
+                ));
+            }
+            Some(Provider {
+                issuer,
+                client: request.client,
+                groups_claim: request.groups_claim,
+                trusts_addresses: request.trusts_addresses,
+            })
+        }
+    };
+    let command = Command::SetProvider(SetProvider { provider });
+    api.propose(call.key.once(command)).await?;
+    Ok(())
+}
+
+async fn provider(api: Arc<Api>, _: Call) -> ApiResult<ProviderView> {
+    let provider = api.replica.read(|state| state.people().provider.clone());
+    Ok(provider.map_or_else(
+        || ProviderView {
+            issuer: None,
+            client: String::new(),
+            groups_claim: usual_claim(),
+            trusts_addresses: false,
+        },
+        |provider| ProviderView {
+            issuer: Some(provider.issuer),
+            client: provider.client,
+            groups_claim: provider.groups_claim,
+            trusts_addresses: provider.trusts_addresses,
+        },
+    ))
+}

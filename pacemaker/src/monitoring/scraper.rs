@@ -1,0 +1,213 @@
+//! The metrics of this process, and those of the cluster as this pacemaker knows it, which are counted at each scrape.
+//! All pacemakers that are up to date report the same about the cluster.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use common::id::InstanceTypeName;
+use common::instance::InstanceState;
+use common::metrics::Names;
+use common::node::NodeState;
+use pacemaker_core::State;
+use pacemaker_core::records::applications::{Version, VersionGoal};
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::DescriptorEncoder;
+use prometheus_client::metrics::MetricType;
+use prometheus_client::registry::Registry;
+
+use super::metrics::{Metrics, PREFIX, write};
+use crate::consensus::replica::Replica;
+use crate::raft::Proposer;
+
+/// The names of the states of nodes.
+const NODE_STATES: [(NodeState, &str); 4] = [
+    (NodeState::Active, "active"),
+    (NodeState::Draining, "draining"),
+    (NodeState::Down, "down"),
+    (NodeState::Stopped, "stopped"),
+];
+
+type Labels = Vec<(&'static str, String)>;
+
+/// Creates the function that a scrape calls, which returns the text without the closing `# EOF`.
+pub(crate) fn scraper(
+    metrics: Metrics,
+    proposer: &Proposer,
+    replica: &Arc<Replica>,
+) -> Arc<dyn Fn(Names) -> String + Send + Sync> {
+    let cluster = |names| {
+        let (proposer, replica) = (proposer.clone(), Arc::clone(replica));
+        let cluster = Cluster {
+            proposer,
+            replica,
+            names,
+        };
+        cluster.registry()
+    };
+    let (hidden, shown) = (cluster(Names::Hidden), cluster(Names::Shown));
+    let replica = Arc::clone(replica);
+    Arc::new(move |names| {
+        let now = replica.now();
+        let (crons, backups) = replica.read(|state| {
+            let backups = state.problems_of_backups(now);
+            (state.failing_crons().len(), backups.len())
+        });
+        let gauges = [
+            (&metrics.crons_failing, crons),
+            (&metrics.backups_failing, backups),
+        ];
+        for (gauge, count) in gauges {
+            gauge.set(i64::try_from(count).unwrap_or(i64::MAX));
+        }
+        let cluster = match names {
+            Names::Hidden => &hidden,
+            Names::Shown => &shown,
+        };
+        metrics.text() + &write(cluster)
+    })
+}
+
+/// The source of the cluster's metrics.
+struct Cluster {
+    proposer: Proposer,
+    replica: Arc<Replica>,
+    names: Names,
+}
+
+/// How many instances the current versions should have, and how many are running.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Instances {
+    wanted: u64,
+    running: u64,
+}
+
+impl fmt::Debug for Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Cluster")
+            .field("names", &self.names)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Cluster {
+    /// A registry that counts at each scrape.
+    fn registry(self) -> Registry {
+        let mut registry = Registry::with_prefix(PREFIX);
+        registry.register_collector(Box::new(self));
+        registry
+    }
+}
+
+impl Collector for Cluster {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
+        let has_leader = BTreeMap::from([(Vec::new(), u64::from(self.proposer.is_led()))]);
+        gauge(
+            &mut encoder,
+            "raft_has_leader",
+            "1 while this pacemaker reaches a leader that has a majority",
+            &has_leader,
+        )?;
+        // A pacemaker that was removed from the group only knows an outdated state.
+        if self.proposer.is_removed() {
+            return Ok(());
+        }
+        let (nodes, instances) = self
+            .replica
+            .read(|state| (count_nodes(state), count_instances(state, self.names)));
+        gauge(&mut encoder, "nodes", "Nodes by state", &nodes)?;
+        let wanted = instances
+            .iter()
+            .map(|(labels, count)| (labels.clone(), count.wanted));
+        gauge(
+            &mut encoder,
+            "instances_wanted",
+            "Instances that the current versions should have",
+            &wanted.collect(),
+        )?;
+        let running = instances
+            .into_iter()
+            .map(|(labels, count)| (labels, count.running));
+        gauge(
+            &mut encoder,
+            "instances_running",
+            "How many of the wanted instances are running",
+            &running.collect(),
+        )
+    }
+}
+
+fn gauge(
+    encoder: &mut DescriptorEncoder<'_>,
+    name: &str,
+    help: &str,
+    values: &BTreeMap<Labels, u64>,
+) -> Result<(), fmt::Error> {
+    let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+    for (labels, value) in values {
+        if labels.is_empty() {
+            metric.encode_gauge(value)?;
+        } else {
+            metric.encode_family(labels)?.encode_gauge(value)?;
+        }
+    }
+    Ok(())
+}
+
+fn count_nodes(state: &State) -> BTreeMap<Labels, u64> {
+    let nodes = state.nodes();
+    let count = |state| nodes.iter().filter(|node| node.state == state).count();
+    NODE_STATES
+        .into_iter()
+        .map(|(state, name)| (vec![("state", name.to_owned())], count(state) as u64))
+        .collect()
+}
+
+fn count_instances(state: &State, names: Names) -> BTreeMap<Labels, Instances> {
+    let mut counts = BTreeMap::new();
+    if names == Names::Hidden {
+        // Without applications, the sum is still reported, as zero.
+        counts.insert(Vec::new(), Instances::default());
+    }
+    let workspaces = state.workspaces();
+    for application in state.applications().values() {
+        let current = application
+            .current
+            .and_then(|number| application.versions.get(&number));
+        let Some(version) = current.filter(|version| version.goal == VersionGoal::Running) else {
+            continue;
+        };
+        let workspace = workspaces
+            .iter()
+            .find(|one| one.id == application.workspace);
+        let workspace = workspace.map_or_else(String::new, |one| one.stub.to_string());
+        for instance_type in &version.spec.instance_types {
+            let name = &instance_type.name;
+            let labels = match names {
+                Names::Hidden => Vec::new(),
+                Names::Shown => vec![
+                    ("workspace", workspace.clone()),
+                    ("application", application.name.to_string()),
+                    ("instance_type", name.to_string()),
+                ],
+            };
+            let wanted = u64::from(version.quantity(name));
+            let count = counts.entry(labels).or_default();
+            count.wanted += wanted;
+            // There may be more for a moment, but they do not make up for missing instances of other types.
+            count.running += wanted.min(running(state, version, name));
+        }
+    }
+    counts
+}
+
+fn running(state: &State, version: &Version, instance_type: &InstanceTypeName) -> u64 {
+    let instances = version
+        .instances
+        .iter()
+        .filter_map(|id| state.instances().get(id));
+    let running = instances.filter(|instance| {
+        instance.instance_type == *instance_type && instance.seen.state == InstanceState::Running
+    });
+    running.count() as u64
+}

@@ -1,0 +1,217 @@
+//! The cluster's statistics: every node is asked for what it has counted, and the results are added up.
+//!
+//! The same question within a second gets the same answer, so many open pages cost the nodes no more than one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use common::api::statistics::{NodePoint, NodeSeries, OF_NODE, Point, Question, SeriesOf};
+use common::id::{ApplicationId, NodeId};
+use common::node::Node;
+use common::statistics::{Amount, Machine, Record, Subject, Window};
+use futures_util::{StreamExt as _, stream};
+use host::error_chain;
+use pacemaker_client::tls::wall_clock;
+use tokio::sync::OnceCell;
+use tokio::time::{Instant, timeout_at};
+
+use crate::nodes::requests::NodeRequests;
+
+/// How long a node may take. One that reads a busy month from its disk takes two seconds.
+const NODE_PATIENCE: Duration = Duration::from_secs(4);
+/// How long a node may take that did not answer last time, so that a lost machine does not cause a long wait each
+/// time.
+const DOUBTED_PATIENCE: Duration = Duration::from_millis(500);
+/// How long all nodes together may take, because people are waiting.
+const PATIENCE: Duration = Duration::from_secs(8);
+/// Nodes that are asked at once.
+const ASKED_AT_ONCE: usize = 128;
+/// The longest time for which an answer is reused. Answers with long steps seldom change, but silent nodes come back.
+const KEPT: Duration = Duration::from_secs(10);
+/// The most answers that are kept.
+const KEPT_MAX: usize = 32;
+
+/// A question to all nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Subjects {
+    pub(crate) window: Window,
+    /// What the series are separated by; none for the series of the machines themselves.
+    pub(crate) by: Option<SeriesOf>,
+    pub(crate) application: Option<ApplicationId>,
+}
+
+/// The answers of all nodes together.
+#[derive(Debug, Default)]
+pub(crate) struct MergedStatistics {
+    /// The amounts by step; steps without activity are left out.
+    pub(crate) applications: BTreeMap<Subject, BTreeMap<u64, Amount>>,
+    pub(crate) nodes: Vec<NodeSeries>,
+    /// The nodes that did not answer.
+    pub(crate) silent: BTreeSet<NodeId>,
+}
+
+/// An answer that has arrived or will arrive, and when it was requested.
+type CachedAnswers = (Instant, Arc<OnceCell<Arc<MergedStatistics>>>);
+
+/// Asks nodes for their statistics.
+#[derive(Debug)]
+pub(crate) struct Rounds {
+    requests: NodeRequests,
+    kept: Mutex<BTreeMap<Subjects, CachedAnswers>>,
+    /// Nodes that did not answer last time.
+    doubted: Mutex<BTreeSet<NodeId>>,
+}
+
+impl Rounds {
+    pub(crate) fn new(requests: NodeRequests) -> Self {
+        Self {
+            requests,
+            kept: Mutex::default(),
+            doubted: Mutex::default(),
+        }
+    }
+
+    /// The answers of these nodes, which may have just been given to another caller.
+    pub(crate) async fn ask(&self, subjects: Subjects, nodes: Vec<Node>) -> Arc<MergedStatistics> {
+        let answers = self.keep(subjects);
+        let asking = || async { Arc::new(self.ask_all(subjects, nodes).await) };
+        Arc::clone(answers.get_or_init(asking).await)
+    }
+
+    fn keep(&self, subjects: Subjects) -> Arc<OnceCell<Arc<MergedStatistics>>> {
+        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        kept.retain(|subjects, (since, _)| {
+            since.elapsed() < subjects.window.moves_every().duration().min(KEPT)
+        });
+        if kept.len() >= KEPT_MAX
+            && let Some((oldest, _)) = kept.iter().min_by_key(|(_, (since, _))| *since)
+        {
+            // Callers that are still waiting for it get it anyway.
+            let oldest = *oldest;
+            kept.remove(&oldest);
+        }
+        let (_, answers) = kept
+            .entry(subjects)
+            .or_insert_with(|| (Instant::now(), Arc::default()));
+        Arc::clone(answers)
+    }
+
+    fn doubted(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
+        self.doubted.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn ask_all(&self, subjects: Subjects, nodes: Vec<Node>) -> MergedStatistics {
+        let deadline = Instant::now() + PATIENCE;
+        let asked = stream::iter(nodes).map(|node| async move {
+            let record = timeout_at(deadline, self.ask_one(&subjects, &node)).await;
+            let record = record.ok().flatten();
+            let mut doubted = self.doubted();
+            match record {
+                Some(_) => doubted.remove(&node.id),
+                None => doubted.insert(node.id),
+            };
+            drop(doubted);
+            (node, record)
+        });
+        let mut asked = asked.buffer_unordered(ASKED_AT_ONCE);
+        let mut answers = MergedStatistics::default();
+        while let Some((node, record)) = asked.next().await {
+            match record {
+                Some(record) => answers.add(&subjects, &node, record),
+                None => _ = answers.silent.insert(node.id),
+            }
+        }
+        answers.nodes.sort_by_key(|series| series.node);
+        answers
+    }
+
+    /// None if the node does not answer, or if its release is too old.
+    async fn ask_one(&self, subjects: &Subjects, node: &Node) -> Option<Record> {
+        let Window { from, step, count } = subjects.window;
+        let question = Question {
+            from,
+            step,
+            count,
+            by: subjects.by,
+            application: subjects.application,
+            now: wall_clock(),
+        };
+        let patience = match self.doubted().contains(&node.id) {
+            true => DOUBTED_PATIENCE,
+            false => NODE_PATIENCE,
+        };
+        let asking = async {
+            let request = self.requests.get(node, OF_NODE.path)?;
+            let request = request.query(&question).timeout(patience);
+            let answer = request.send().await.map_err(|error| error_chain(&error))?;
+            let answer = answer
+                .error_for_status()
+                .map_err(|error| error_chain(&error))?;
+            let bytes = answer.bytes().await.map_err(|error| error_chain(&error))?;
+            Record::from_bytes(&bytes).map_err(|error| error_chain(&error))
+        };
+        match asking.await {
+            Ok(record) => Some(record),
+            Err(error) => {
+                tracing::debug!(
+                    node = node.id.0,
+                    error,
+                    "could not get the statistics of a node"
+                );
+                None
+            }
+        }
+    }
+}
+
+impl MergedStatistics {
+    fn add(&mut self, subjects: &Subjects, node: &Node, record: Record) {
+        let mut machine = BTreeMap::new();
+        for (step, moment) in record.steps {
+            if let Some(of_step) = moment.machine {
+                machine.insert(step, of_step);
+            }
+            for (subject, amount) in moment.amounts {
+                let steps = self.applications.entry(subject).or_default();
+                steps.entry(step).or_default().beside(&amount);
+            }
+        }
+        if subjects.by.is_none() {
+            let steps = 0..subjects.window.count;
+            self.nodes.push(NodeSeries {
+                node: node.id,
+                name: node.description.name.clone(),
+                cores_milli: record.cores_milli,
+                memory_size: record.memory_size,
+                disk_size: record.disk_size,
+                points: steps.map(|step| node_point(machine.get(&step))).collect(),
+            });
+        }
+    }
+}
+
+fn node_point(machine: Option<&Machine>) -> NodePoint {
+    machine.map_or_else(NodePoint::default, |machine| NodePoint {
+        cpu_milli: Some(machine.cpu_milli()),
+        memory: machine.memory,
+        disk_free: machine.disk_free,
+    })
+}
+
+/// The activity in a step of this many seconds.
+pub(crate) fn point(amount: &Amount, seconds: u64) -> Point {
+    let latency = &amount.latency;
+    Point {
+        requests: latency.requests(),
+        errors: amount.errors,
+        median_us: latency.percentile(50),
+        p95_us: latency.percentile(95),
+        p99_us: latency.percentile(99),
+        bytes_in: amount.bytes_in,
+        bytes_out: amount.bytes_out,
+        memory: amount.memory,
+        // Milliseconds of CPU time per second.
+        cpu_milli: amount.cpu_ms / seconds.max(1),
+    }
+}

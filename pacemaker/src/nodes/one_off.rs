@@ -1,0 +1,196 @@
+//! One-off commands: the pacemaker prepares an instance, and the heart of a node runs it and streams its output.
+
+use std::sync::Arc;
+
+use common::api::runs::{HEART_RUN, HeartRun};
+use common::assignment::AssignedInstance;
+use common::frames::{FrameKind, frame};
+use common::id::{ApplicationId, InstanceId, InstanceTypeName, NodeId};
+use common::public_url::RouterPorts;
+use common::secret::Secret;
+use host::error_chain;
+use http::StatusCode;
+use pacemaker_client::Connections;
+use pacemaker_client::tls::Tls;
+use pacemaker_core::command::Rejection;
+use pacemaker_core::instances::ClientPurpose;
+
+use crate::auth::sealing::{OpenError, Sealer};
+use crate::consensus::replica::Replica;
+
+/// The first number for instances that are not in the state, whose own numbers never get this high.
+const FIRST_ONE_OFF: u64 = 1 << 48;
+/// The name under which a command is sealed: its arguments may contain secrets.
+pub(crate) const SEALED_COMMAND: &str = "PM_COMMAND";
+const SILENT: &str = "does not answer; `pm node list` shows its state";
+
+/// What running a command needs; clones share their state.
+#[derive(Clone, Debug)]
+pub(crate) struct OneOffs {
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) sealer: Arc<Sealer>,
+    pub(crate) nodes: Connections,
+    /// Authenticates requests to hearts in clusters without certificates.
+    pub(crate) node_token: Secret,
+    /// The ports of routers, from which processes learn their URLs.
+    pub(crate) routers: RouterPorts,
+    /// Contains the authority by which `pm` recognizes the cluster; none in clusters without certificates.
+    pub(crate) tls: Option<Tls>,
+}
+
+/// Why a command was not run.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NotRun {
+    /// The application cannot have such an instance.
+    #[error("{}", .0.message)]
+    Refused(Rejection),
+    /// The secrets among its variables could not be opened.
+    #[error(transparent)]
+    Sealed(#[from] OpenError),
+    /// The system has no random numbers.
+    #[error("could not generate a number for the instance: {0}")]
+    Number(#[from] getrandom::Error),
+    /// The instance could not be serialized.
+    #[error("could not serialize the instance: {0}")]
+    Unwritten(#[from] serde_json::Error),
+    /// The node refused, or did not answer.
+    #[error("node {node} ({name}) {why}")]
+    Node {
+        node: NodeId,
+        name: String,
+        why: String,
+    },
+}
+
+impl OneOffs {
+    /// A number that no other instance has.
+    pub(crate) fn number() -> Result<InstanceId, NotRun> {
+        Ok(InstanceId(FIRST_ONE_OFF | (getrandom::u64()? >> 16)))
+    }
+
+    /// Prepares an instance of the current release with opened secrets, on a node that was not tried.
+    pub(crate) fn draw(
+        &self,
+        application: ApplicationId,
+        instance_type: Option<&InstanceTypeName>,
+        tried: &[NodeId],
+    ) -> Result<(NodeId, AssignedInstance), NotRun> {
+        let id = Self::number()?;
+        let drawn = self
+            .replica
+            .read(|state| state.one_off(application, instance_type, id, tried));
+        self.complete(drawn)
+    }
+
+    /// Prepares an instance for the client of a service.
+    pub(crate) fn draw_client(
+        &self,
+        application: ApplicationId,
+        purpose: ClientPurpose,
+        tried: &[NodeId],
+    ) -> Result<(NodeId, AssignedInstance), NotRun> {
+        let id = Self::number()?;
+        let drawn = self
+            .replica
+            .read(|state| state.one_off_client(application, purpose, id, tried));
+        self.complete(drawn)
+    }
+
+    /// Copies a running instance, with the number of a command instead of its own, and returns its node.
+    pub(crate) fn beside(
+        &self,
+        application: ApplicationId,
+        resident: InstanceId,
+    ) -> Result<(NodeId, AssignedInstance), NotRun> {
+        let id = Self::number()?;
+        let drawn = self
+            .replica
+            .read(|state| state.beside(application, resident, id));
+        self.complete(drawn)
+    }
+
+    fn complete(
+        &self,
+        drawn: Result<(NodeId, AssignedInstance), Rejection>,
+    ) -> Result<(NodeId, AssignedInstance), NotRun> {
+        let (node, mut assigned) = drawn.map_err(NotRun::Refused)?;
+        self.sealer.open_all(&mut assigned.env, &assigned.secrets)?;
+        let AssignedInstance {
+            env,
+            secrets,
+            services,
+            ..
+        } = &mut assigned;
+        self.sealer.open_services(services, env, secrets)?;
+        assigned.cron_key = assigned.cron_key.map(|key| self.sealer.cron_key(&key));
+        self.replica.read(|state| {
+            state
+                .addresses(self.routers)
+                .complete(&mut assigned.subject);
+        });
+        Ok((node, assigned))
+    }
+
+    /// Runs a command on a node. `input` consists of frames, of which the first is that of [`beginning`]. The command
+    /// is stopped when the input ends, or when the answer is dropped.
+    pub(crate) async fn begin(
+        &self,
+        node: NodeId,
+        input: reqwest::Body,
+    ) -> Result<reqwest::Response, NotRun> {
+        let (name, base) = self.address(node);
+        let failed = |why: String| NotRun::Node { node, name, why };
+        let url = format!("{}{}", base.trim_end_matches('/'), HEART_RUN.path);
+        let client = match self.nodes.to(node) {
+            Ok(client) => client,
+            Err(error) => {
+                return Err(failed(format!(
+                    "cannot be reached: {}",
+                    error_chain(&error)
+                )));
+            }
+        };
+        let mut request = client.post(url).body(input);
+        if !self.nodes.is_tls() {
+            request = request.bearer_auth(self.node_token.reveal());
+        }
+        let answer = match request.send().await {
+            Ok(answer) => answer,
+            Err(error) => {
+                tracing::debug!(node = node.0, error = %error_chain(&error), "could not reach a heart");
+                return Err(failed(SILENT.to_owned()));
+            }
+        };
+        let why = match answer.status() {
+            status if status.is_success() => return Ok(answer),
+            StatusCode::NOT_FOUND => {
+                "refused: its pm is too old to run commands, so upgrade it".to_owned()
+            }
+            StatusCode::TOO_MANY_REQUESTS => {
+                "refused: too many commands are running there, so wait for one to end".to_owned()
+            }
+            status => format!("refused: it answered {status}"),
+        };
+        Err(failed(why))
+    }
+
+    /// The error for a node that did not answer in time.
+    pub(crate) fn silent(&self, node: NodeId) -> NotRun {
+        let (name, _) = self.address(node);
+        let why = SILENT.to_owned();
+        NotRun::Node { node, name, why }
+    }
+
+    /// The node's name, and the URL of its API.
+    fn address(&self, node: NodeId) -> (String, String) {
+        self.replica.read(|state| {
+            let description = state.node(node).map(|node| &node.description);
+            description.map_or_else(Default::default, |one| (one.name.clone(), one.api.clone()))
+        })
+    }
+}
+
+/// The first frame, which tells a heart what to run.
+pub(crate) fn beginning(run: &HeartRun) -> Result<Vec<u8>, NotRun> {
+    Ok(frame(FrameKind::Begin, &serde_json::to_vec(run)?))
+}

@@ -1,0 +1,272 @@
+//! Delegated tasks: `pm` does something for the cluster in a sandbox on a heart, with the rights of the user who wants
+//! it.
+//!
+//! No pacemaker ever reads what strangers have written, nor does any process that could do harm: a repository may have
+//! links to any file.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::Bytes;
+use common::api::runs::{HeartRun, RunEnd};
+use common::assignment::AssignedInstance;
+use common::frames::{FrameKind, Frames, frame};
+use common::id::{ApplicationId, ApplicationName, NodeId, WorkspaceStub};
+use common::secret::Secret;
+use futures_util::{Stream, StreamExt as _, stream};
+use pacemaker_core::instances::ClientPurpose;
+use reqwest::Body;
+use tokio::sync::oneshot;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::one_off::{NotRun, OneOffs, beginning};
+
+/// How much of the end of a task's output is kept.
+const KEPT_MAX_BYTES: usize = 2_000;
+
+/// A task for `pm`.
+#[derive(Debug)]
+pub(crate) struct DelegatedTask {
+    pub(crate) workspace: WorkspaceStub,
+    pub(crate) application: ApplicationName,
+    /// The arguments of `pm`.
+    pub(crate) arguments: Vec<String>,
+    /// Secret variables for the process.
+    pub(crate) secrets: BTreeMap<&'static str, Secret>,
+}
+
+/// What a running task reports.
+pub(crate) enum TaskEvent {
+    /// Standard output.
+    Output(Vec<u8>),
+    /// Standard error.
+    Errors(Vec<u8>),
+    /// The task has ended.
+    End(RunEnd),
+}
+
+/// How a task ended, and the last part of what it wrote.
+pub(crate) struct TaskResult {
+    pub(crate) end: RunEnd,
+    pub(crate) output: Vec<u8>,
+    pub(crate) errors: Vec<u8>,
+}
+
+/// A running task, which is stopped when this is dropped.
+pub(crate) struct RunningTask {
+    pieces: Pin<Box<dyn Stream<Item = reqwest::Result<Bytes>> + Send>>,
+    frames: Frames,
+    _until_over: DropGuard,
+}
+
+/// The application whose services a client uses, and its purpose.
+#[derive(Clone, Copy)]
+pub(crate) struct ClientRequest {
+    pub(crate) application: ApplicationId,
+    pub(crate) purpose: ClientPurpose,
+}
+
+impl OneOffs {
+    /// Starts a task, which reads `input`, on the first node that answers.
+    pub(crate) async fn run_task(
+        &self,
+        task: DelegatedTask,
+        input: impl Stream<Item = Bytes> + Send + 'static,
+    ) -> Result<RunningTask, NotRun> {
+        self.run_task_except(Vec::new(), task, input).await
+    }
+
+    /// Starts a task on a node that is not among `tried`.
+    pub(crate) async fn run_task_except(
+        &self,
+        tried: Vec<NodeId>,
+        task: DelegatedTask,
+        input: impl Stream<Item = Bytes> + Send + 'static,
+    ) -> Result<RunningTask, NotRun> {
+        let pieces = input.map(|piece| frame(FrameKind::Input, &piece));
+        let end = stream::once(async { frame(FrameKind::InputEnd, &[]) });
+        self.run_adjusted(tried, task, |_| {}, pieces.chain(end))
+            .await
+    }
+
+    /// Starts a task whose input already consists of frames, after `adjust` has changed what the heart is told.
+    pub(crate) async fn run_adjusted(
+        &self,
+        mut tried: Vec<NodeId>,
+        task: DelegatedTask,
+        adjust: impl Fn(&mut HeartRun),
+        input: impl Stream<Item = Vec<u8>> + Send + 'static,
+    ) -> Result<RunningTask, NotRun> {
+        // The input is only taken once a node has accepted the task.
+        let input = Arc::new(Mutex::new(Some(input)));
+        let mut refusal = None;
+        loop {
+            let id = Self::number()?;
+            let (workspace, name) = (&task.workspace, &task.application);
+            let drawn = self
+                .replica
+                .read(|state| state.task(workspace, name, id, &tried));
+            let (node, assigned) = match drawn {
+                Ok(drawn) => drawn,
+                Err(rejection) => return Err(refusal.unwrap_or(NotRun::Refused(rejection))),
+            };
+            let mut run = self.told(&task, assigned);
+            adjust(&mut run);
+            let begin = beginning(&run)?;
+            let over = CancellationToken::new();
+            let until_over = over.clone().drop_guard();
+            let (accept, accepted) = oneshot::channel();
+            let taken = Arc::clone(&input);
+            let pieces = stream::once(async move {
+                accepted.await.ok()?;
+                take(&taken)
+            });
+            let pieces = pieces.filter_map(std::future::ready).flatten();
+            // The task is stopped when its input ends.
+            let rest = stream::once(over.cancelled_owned()).filter_map(|()| async { None });
+            let all = stream::once(async { begin }).chain(pieces);
+            let all = all.chain(rest).map(Ok::<_, io::Error>);
+            match self.begin(node, Body::wrap_stream(all)).await {
+                Ok(answer) => {
+                    // If the receiver is gone, the node has closed the connection, which is noticed below.
+                    accept.send(()).unwrap_or_default();
+                    return Ok(RunningTask::new(answer, until_over));
+                }
+                Err(error) => {
+                    refusal.get_or_insert(error);
+                    tried.push(node);
+                }
+            }
+        }
+    }
+
+    /// Runs `pm` in a sandbox with the application's services, but without its package. The command is stopped if its
+    /// input fails. It runs on a node that was not tried, if there is one.
+    pub(crate) async fn run_client(
+        &self,
+        client: ClientRequest,
+        tried: &mut Vec<NodeId>,
+        arguments: Vec<String>,
+        input: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
+    ) -> Result<RunningTask, NotRun> {
+        let drawn = self.draw_client(client.application, client.purpose, tried);
+        // All nodes have been tried, and may have recovered.
+        let drawn = drawn.or_else(|_| self.draw_client(client.application, client.purpose, &[]));
+        let (node, mut assigned) = drawn?;
+        tried.push(node);
+        assigned.startup.clear();
+        let begin = beginning(&HeartRun {
+            assigned,
+            command: arguments,
+            terminal: None,
+            keeps_output: true,
+            beside: None,
+            job: None,
+            is_delegated: true,
+        })?;
+        let over = CancellationToken::new();
+        let until_over = over.clone().drop_guard();
+        let pieces = input.map(|piece| Ok(frame(FrameKind::Input, &piece?)));
+        let end = stream::once(async { Ok(frame(FrameKind::InputEnd, &[])) });
+        let rest = stream::once(over.cancelled_owned()).filter_map(|()| async { None });
+        let all = stream::once(async { Ok::<_, io::Error>(begin) });
+        let all = all.chain(pieces).chain(end).chain(rest);
+        let answer = self.begin(node, Body::wrap_stream(all)).await?;
+        Ok(RunningTask::new(answer, until_over))
+    }
+
+    fn told(&self, task: &DelegatedTask, mut assigned: AssignedInstance) -> HeartRun {
+        if let Some(tls) = &self.tls {
+            let authority = tls.identity().authority.clone();
+            assigned.env.insert("PM_CA".to_owned(), authority);
+        }
+        for (name, value) in &task.secrets {
+            let name = (*name).to_owned();
+            assigned.secrets.insert(name.clone());
+            assigned.env.insert(name, value.reveal().to_owned());
+        }
+        HeartRun {
+            assigned,
+            command: task.arguments.clone(),
+            terminal: None,
+            keeps_output: true,
+            beside: None,
+            job: None,
+            is_delegated: true,
+        }
+    }
+}
+
+fn take<T>(shared: &Mutex<Option<T>>) -> Option<T> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner).take()
+}
+
+impl RunningTask {
+    fn new(answer: reqwest::Response, until_over: DropGuard) -> Self {
+        Self {
+            pieces: Box::pin(answer.bytes_stream()),
+            frames: Frames::default(),
+            _until_over: until_over,
+        }
+    }
+
+    /// Waits for the end of the task.
+    pub(crate) async fn finish(mut self) -> TaskResult {
+        let (mut output, mut errors) = (Vec::new(), Vec::new());
+        loop {
+            match self.next().await {
+                TaskEvent::Output(bytes) => keep_last(&mut output, &bytes),
+                TaskEvent::Errors(bytes) => keep_last(&mut errors, &bytes),
+                TaskEvent::End(end) => {
+                    return TaskResult {
+                        end,
+                        output,
+                        errors,
+                    };
+                }
+            }
+        }
+    }
+
+    /// The next report. If the node is lost, the task ends without an exit code.
+    pub(crate) async fn next(&mut self) -> TaskEvent {
+        loop {
+            match self.frames.next_frame() {
+                Ok(Some((FrameKind::Output, content))) => return TaskEvent::Output(content),
+                Ok(Some((FrameKind::Errors, content))) => return TaskEvent::Errors(content),
+                Ok(Some((FrameKind::End, content))) => {
+                    let end = serde_json::from_slice(&content);
+                    return end.map_or_else(|_| lost(), TaskEvent::End);
+                }
+                Ok(Some((
+                    FrameKind::Begin | FrameKind::Input | FrameKind::InputEnd | FrameKind::Size,
+                    _,
+                ))) => {}
+                Ok(None) => match self.pieces.next().await {
+                    Some(Ok(piece)) => self.frames.push(&piece),
+                    Some(Err(_)) | None => return lost(),
+                },
+                Err(_) => return lost(),
+            }
+        }
+    }
+}
+
+/// Adds to a task's output, of which only the last part is kept.
+pub(crate) fn keep_last(kept: &mut Vec<u8>, more: &[u8]) {
+    kept.extend_from_slice(more);
+    let surplus = kept.len().saturating_sub(KEPT_MAX_BYTES);
+    kept.drain(..surplus);
+}
+
+/// Why a task ended if its node was lost.
+pub(crate) const LOST: &str = "the node that ran it stopped answering";
+
+fn lost() -> TaskEvent {
+    TaskEvent::End(RunEnd {
+        code: None,
+        message: Some(LOST.to_owned()),
+    })
+}

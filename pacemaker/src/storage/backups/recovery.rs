@@ -1,0 +1,142 @@
+//! Point-in-time recovery: a heart replays the archive of a server up to a time, and its dump is stored as a backup.
+//!
+//! ```text
+//! base backup and log ─► pm server replay, in an empty sandbox ─► the dump ─► NoteRecovery
+//! ```
+//! The live server is only needed for a time that is not archived yet.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use common::id::{ApplicationId, NodeId, ServiceName};
+use common::time::Timestamp;
+use futures_util::StreamExt as _;
+use host::bugs::contain;
+use pacemaker_core::State;
+use pacemaker_core::command::{Command, NoteRecovery, OrderRecovery};
+use pacemaker_core::records::backups::Backup;
+use pacemaker_core::records::backups::archives::Chain;
+
+use super::client::{InputFailure, output};
+use super::waiting::in_turn;
+use super::{BackupKeeper, PAUSE, TRIES};
+use crate::duties::runner::{AttemptOutcome, Duty};
+use crate::nodes::task::DelegatedTask;
+use crate::services::Content;
+
+/// The duty to carry out recoveries.
+#[derive(Clone, Debug)]
+pub(crate) struct Recoveries(pub(crate) BackupKeeper);
+
+impl Duty for Recoveries {
+    type Key = (ApplicationId, ServiceName, Timestamp);
+    /// The order, and how often it has failed.
+    type Task = (OrderRecovery, u32);
+
+    fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
+        let key = |order: &OrderRecovery| (order.application, order.service.clone(), order.to);
+        let pending = state.pending_recoveries().into_iter();
+        pending.map(|order| (key(&order), (order, 0))).collect()
+    }
+
+    async fn attempt(&self, (order, failures): &mut Self::Task) -> AttemptOutcome {
+        let is_aborted =
+            |state: &State| (!state.pending_recoveries().contains(order)).then_some(());
+        let outcome = tokio::select! {
+        biased;
+        () = self.0.context.replica.wait_for(is_aborted) => return AttemptOutcome::Done,
+        outcome = in_turn(&self.0.turns.restores, contain(self.recover(order, *failures))) => outcome.flatten(),
+        };
+        *failures += 1;
+        if let Err(error) = &outcome
+            && *failures < TRIES
+        {
+            tracing::info!(application = %order.application, service = %order.service, %error, "could not recover a database: trying again");
+            return AttemptOutcome::RetryAfter(PAUSE);
+        }
+        let command = Command::NoteRecovery(NoteRecovery {
+            order: order.clone(),
+            outcome: outcome.map(Box::new).map_err(|error| error.to_string()),
+        });
+        self.0.note(command).await;
+        AttemptOutcome::Done
+    }
+}
+
+impl Recoveries {
+    async fn recover(&self, order: &OrderRecovery, failures: u32) -> io::Result<Backup> {
+        let (keeper, key) = (&self.0, (order.application, order.service.clone()));
+        if keeper.archive(&key).chain_to(order.to).is_none() {
+            let archived = keeper.archive_until(&key, order.to);
+            archived.await.map_err(|error| {
+                io::Error::other(format!(
+                    "could not archive the log up to that time: {error}"
+                ))
+            })?;
+        }
+        let dump = keeper.replay(order, failures as usize).await?;
+        keeper.store_file(&key, dump, order.to).await
+    }
+}
+
+impl BackupKeeper {
+    /// A dump of the database as it was at an archived time. Each earlier failure leads to another node.
+    pub(super) async fn replay(
+        &self,
+        order: &OrderRecovery,
+        failures: usize,
+    ) -> io::Result<Content> {
+        let chain = self.archive(&(order.application, order.service.clone())).chain_to(order.to).ok_or_else(|| {
+            io::Error::other(
+                "the archive ends before that time: `pm service show` lists the times that it has",
+            )
+        })?;
+        let plan = |state: &State| plan(state, order, &chain, failures);
+        let (others, task) = self.context.replica.read(plan)?;
+        let source = InputFailure::default();
+        let input = source
+            .watch(self.read_files(chain.files))
+            .scan((), |(), piece| std::future::ready(piece.ok()));
+        let task = self.one_offs.run_task_except(others, task, input).await;
+        let dump = output(
+            task.map_err(|error| io::Error::other(error.to_string()))?,
+            |_| (),
+        );
+        Ok(dump
+            .map(move |piece| source.explain("the archive", piece))
+            .boxed())
+    }
+}
+
+/// The nodes that must not run the task, and the task. Each attempt takes the next node that can.
+fn plan(
+    state: &State,
+    order: &OrderRecovery,
+    chain: &Chain,
+    failures: usize,
+) -> io::Result<(Vec<NodeId>, DelegatedTask)> {
+    let able = state.replay_nodes(order, chain.major);
+    let chosen = able.iter().cycle().nth(failures).ok_or_else(|| {
+        io::Error::other(format!(
+            "no available node has PostgreSQL {}, which the database used at that time: install it on one, and restart its agent",
+            chain.major
+        ))
+    })?;
+    let gone = || io::Error::other("the application was deleted");
+    let application = state
+        .applications()
+        .get(&order.application)
+        .ok_or_else(gone)?;
+    let mut workspaces = state.workspaces().into_iter();
+    let workspace = workspaces.find(|one| one.id == application.workspace);
+    let (major, time) = (chain.major.to_string(), order.to.to_string());
+    let arguments = ["server", "replay", &major, &chain.database, &time];
+    let task = DelegatedTask {
+        workspace: workspace.ok_or_else(gone)?.stub,
+        application: application.name.clone(),
+        arguments: arguments.map(str::to_owned).into(),
+        secrets: BTreeMap::new(),
+    };
+    let nodes = state.nodes().into_iter().map(|node| node.id);
+    Ok((nodes.filter(|node| node != chosen).collect(), task))
+}

@@ -1,0 +1,146 @@
+//! Files that pacemakers keep next to the replicated state, which names them.
+//!
+//! There are two types of files. What distinguishes the kinds within a type is data in a constant:
+//!
+//! | Files | Are | Kinds |
+//! |---|---|---|
+//! | [`whole`] | named by their digest; arrive in parts, are verified and never change. [`push`] brings one to a majority, [`fetch`] gets what is lacking | [`packages`] |
+//! | [`growing`] | named by a number; written piece by piece, read and followed meanwhile | [`job_logs`], the same on all pacemakers; [`cron_logs`], where the request was made |
+//!
+//! Every file leaves room for the log on its disk ([`disk_space`]); one that does not fit is refused with an explanation.
+//! Files that the state does not name are deleted after an hour; packages that it has forgotten, at once.
+//!
+//! This module never decides which files are named; that is up to the state.
+
+mod cron_logs;
+mod disk;
+mod disk_space;
+#[cfg(test)]
+mod fake_http_peer;
+mod fetch;
+mod growing;
+mod immutable;
+mod job_logs;
+mod majority;
+mod packages;
+mod push;
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, MissedTickBehavior};
+use tokio_util::sync::CancellationToken;
+
+pub(crate) use self::cron_logs::{BODY_KEPT_BYTES, CronLogs, LogWriter};
+use self::disk::{GRACE, blocking};
+pub(crate) use self::fetch::{FetchError, Fetches};
+pub(crate) use self::growing::AppendError;
+pub use self::job_logs::JOB_LOG_MAX_BYTES;
+pub(crate) use self::job_logs::{Chunk, ForwardOutcome, JobLogs, ShareError};
+pub(crate) use self::packages::{Packages, package_path};
+use self::packages::{SWEEP_INTERVAL, SeenPackages, UnusedPackages};
+pub(crate) use self::push::PushError;
+use crate::consensus::peer_requests::Pacemakers;
+use crate::consensus::replica::Replica;
+use crate::monitoring::metrics::Metrics;
+use crate::raft::Proposer;
+pub(crate) use immutable::{Incoming, ReceiveError, UploadProgress};
+
+/// The time between two searches for files to delete.
+const COLLECT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// All stores of files; clones share their state.
+#[derive(Clone, Debug)]
+pub(crate) struct Blobs {
+    pub(crate) packages: Packages,
+    pub(crate) job_logs: JobLogs,
+    pub(crate) cron_logs: CronLogs,
+}
+
+impl Blobs {
+    /// Opens the stores in the pacemaker's directory. Blocks.
+    pub(crate) fn open(
+        directory: &Path,
+        peers: &Pacemakers,
+        metrics: &Metrics,
+    ) -> io::Result<Self> {
+        Ok(Self {
+            packages: Packages::open(directory, peers, metrics)?,
+            job_logs: JobLogs::open(directory, peers.clone())?,
+            cron_logs: CronLogs::open(directory)?,
+        })
+    }
+
+    /// Keeps the files complete and undamaged, deletes those that are not needed, and wakes the readers of a log when
+    /// it ends. Runs until `shutdown`.
+    pub(crate) async fn run(
+        self,
+        replica: Arc<Replica>,
+        proposer: Proposer,
+        shutdown: CancellationToken,
+    ) {
+        let keeping = async {
+            tokio::join!(
+                self.packages.fetches.run(&replica),
+                self.packages.store.scrub(),
+                self.job_logs.tell_ends(&replica),
+                self.sweep_packages(&replica, &proposer),
+                self.collect(&replica, &proposer),
+            )
+        };
+        shutdown.run_until_cancelled(keeping).await;
+    }
+
+    async fn sweep_packages(&self, replica: &Arc<Replica>, proposer: &Proposer) {
+        let (mut unused, mut seen) = (UnusedPackages::default(), SeenPackages::default());
+        let mut interval = tokio::time::interval(SWEEP_INTERVAL);
+        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            interval.tick().await;
+            unused.forget(replica, proposer).await;
+            seen.delete_forgotten(&self.packages.store, replica).await;
+        }
+    }
+
+    async fn collect(&self, replica: &Arc<Replica>, proposer: &Proposer) {
+        let begun = Instant::now();
+        let mut interval = tokio::time::interval(COLLECT_INTERVAL);
+        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            interval.tick().await;
+            // The state that is applied here may be older than a file.
+            if let Err(error) = proposer.barrier().await {
+                tracing::debug!(%error, "could not catch up with the log: deleting no files for now");
+                continue;
+            }
+            // If the pacemaker was started with the wrong backup, there is as much time to notice.
+            let is_settled = begun.elapsed() >= GRACE;
+            let (blobs, replica) = (self.clone(), Arc::clone(replica));
+            let collecting = move || -> io::Result<()> {
+                blobs.remove_unnamed(&replica, is_settled);
+                Ok(())
+            };
+            if let Err(error) = blocking(collecting).await {
+                tracing::warn!(%error, "could not search for files to delete");
+            }
+        }
+    }
+
+    /// Deletes files that the state does not name, and the oldest if there are too many. Blocks.
+    fn remove_unnamed(&self, replica: &Replica, is_settled: bool) {
+        let collected = [
+            self.packages
+                .store
+                .collect(|digest| !is_settled || replica.read(|state| state.has_package(digest))),
+            self.job_logs
+                .collect(|job| !is_settled || replica.read(|state| state.job(job).is_some())),
+            self.cron_logs
+                .collect(|run| !is_settled || replica.read(|state| state.cron_run(run).is_some())),
+        ];
+        for error in collected.into_iter().filter_map(Result::err) {
+            tracing::warn!(%error, "could not search a directory for files to delete");
+        }
+    }
+}

@@ -1,0 +1,286 @@
+//! Fetches files from peers that the state names but this disk lacks.
+//!
+//! In the background, everything is fetched, the newest first, so that a new or emptied pacemaker becomes complete. A
+//! file that is requested in the meantime is streamed from a peer through this pacemaker, without being stored here.
+//! Fetched files are verified like uploads.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use common::assignment::PackageReference;
+use common::digest::Digest;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{Stream, StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
+use host::Backoff;
+use http::header::RANGE;
+use http::{Method, StatusCode};
+use parking_lot::Mutex;
+use prometheus_client::metrics::gauge::Gauge;
+use reqwest::Response;
+use tokio::time::Instant;
+
+use super::disk::blocking;
+use super::immutable::{ReceiveError, Store, UploadProgress};
+use crate::consensus::peer_requests::{ANSWER_TIMEOUT, Pacemakers, Peer};
+use crate::consensus::replica::Replica;
+
+/// Files that are fetched at once: enough to use up a link or a disk.
+const FETCHES_AT_ONCE: usize = 4;
+/// Files in one pass; those that are named in the meantime are newer, and come first in the next pass.
+const FILES_PER_PASS: usize = 64;
+/// The time between two comparisons of the state with the disk, each of which takes milliseconds if there are very
+/// many files.
+const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
+/// The pauses after passes in which files could not be fetched.
+const FETCH_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(10));
+/// The time between two searches of the disk itself.
+const LOOK_INTERVAL: Duration = Duration::from_secs(60);
+/// How long a peer may take to say what it lacks; the caller soon asks again.
+const QUESTION_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often a peer is asked in a row if another transfer gets in the way.
+const CROSSINGS_MAX: u32 = 5;
+
+/// Why a file could not be fetched.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FetchError {
+    /// All peers were asked.
+    #[error("no other pacemaker has it")]
+    Nowhere,
+    /// Some peers did not answer.
+    #[error("the other pacemakers that may have it do not answer")]
+    Unreachable,
+    /// The file could not be stored here.
+    #[error(transparent)]
+    Unkept(#[from] ReceiveError),
+}
+
+/// Fetches the files of one kind; clones share their state.
+#[derive(Clone, Debug)]
+pub(crate) struct Fetches {
+    store: Store,
+    peers: Pacemakers,
+    /// How many files are missing.
+    count: Gauge,
+    /// How often each file could not be fetched since the disk was last complete.
+    failures: Arc<Mutex<BTreeMap<Digest, u32>>>,
+}
+
+impl Fetches {
+    /// Fetches into `store`, and reports the number of missing files in `count`.
+    pub(super) fn new(store: Store, peers: Pacemakers, count: Gauge) -> Self {
+        Self {
+            store,
+            peers,
+            count,
+            failures: Arc::default(),
+        }
+    }
+
+    /// Streams a file from a peer, from `offset` on.
+    pub(crate) fn stream(
+        &self,
+        file: &PackageReference,
+        offset: u64,
+    ) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
+        let (fetches, digest) = (self.clone(), file.digest.clone());
+        let opening = async move {
+            let mut failed = FetchError::Nowhere;
+            for peer in fetches.peers_for(&digest) {
+                match fetches.open(&peer, &digest, offset).await {
+                    Ok(answer) => return Ok(answer.bytes_stream().map_err(io::Error::other)),
+                    Err(FetchError::Nowhere) => {}
+                    Err(error) => failed = error,
+                }
+            }
+            Err(io::Error::other(failed))
+        };
+        Box::pin(opening.try_flatten_stream())
+    }
+
+    /// True if a peer has the complete file.
+    pub(crate) async fn is_elsewhere(&self, digest: &Digest) -> bool {
+        let looks = self
+            .peers
+            .group()
+            .others()
+            .into_iter()
+            .map(|peer| async move {
+                let path = self.store.replica_path(digest);
+                let request = self.peers.request(&peer, Method::HEAD, &path).ok()?;
+                let answer = request.timeout(ANSWER_TIMEOUT).send().await.ok()?;
+                (answer.status() == StatusCode::OK).then_some(())
+            });
+        let looks: FuturesUnordered<_> = looks.collect();
+        let found = looks.filter_map(std::future::ready);
+        std::pin::pin!(found).next().await.is_some()
+    }
+
+    /// True if a peer lacks none of the files here. Then files that were stored on a majority before that peer could
+    /// vote are also on a majority that includes it.
+    pub(crate) async fn has_all(&self, member: u64) -> bool {
+        let asking = async {
+            let peer = self.peers.group().other(member)?;
+            let path = self.store.kind().replicas;
+            let request = self.peers.request(&peer, Method::GET, path).ok()?;
+            let answer = request.send().await.ok()?.error_for_status().ok()?;
+            answer.json::<Vec<Digest>>().await.ok()
+        };
+        match tokio::time::timeout(QUESTION_TIMEOUT, asking).await {
+            Ok(Some(lacking)) => !lacking.iter().any(|digest| self.store.holds(digest)),
+            Ok(None) | Err(_) => false,
+        }
+    }
+
+    /// Keeps this disk complete.
+    pub(super) async fn run(&self, replica: &Replica) {
+        let mut looked = Instant::now();
+        let mut backoff = FETCH_BACKOFF;
+        // When failed files are tried again; new ones do not wait for this.
+        let mut again = Instant::now();
+        loop {
+            if looked.elapsed() >= LOOK_INTERVAL {
+                let store = self.store.clone();
+                if let Err(error) = blocking(move || store.look()).await {
+                    tracing::warn!(%error, "could not list the files on the disk");
+                }
+                looked = Instant::now();
+            }
+            let mut lacking = self.lacking(replica);
+            if lacking.is_empty() {
+                backoff.reset();
+            }
+            if Instant::now() < again {
+                let failures = self.failures.lock();
+                lacking.retain(|file| !failures.contains_key(&file.digest));
+            }
+            let is_idle = lacking.is_empty();
+            let fetched = stream::iter(lacking.into_iter().take(FILES_PER_PASS))
+                .map(|file| self.fetch_one(file))
+                .buffer_unordered(FETCHES_AT_ONCE)
+                .fold(true, async |all, one| all && one);
+            let are_all_here = fetched.await;
+            if !are_all_here {
+                again = Instant::now() + backoff.next_wait();
+            }
+            if is_idle || !are_all_here {
+                tokio::time::sleep_until(Instant::now() + COMPARE_INTERVAL).await;
+            }
+        }
+    }
+
+    /// The files that this disk lacks: the newest first, and last those that could not be fetched before.
+    pub(crate) fn lacking(&self, replica: &Replica) -> Vec<PackageReference> {
+        let mut failures = self.failures.lock();
+        let mut lacking: Vec<_> = replica.read(|state| {
+            (self.store.kind().named)(state)
+                .filter(|named| !self.store.holds(named.digest))
+                .map(|named| {
+                    let failed = failures.get(named.digest).copied().unwrap_or(0);
+                    let since = Reverse(named.since);
+                    (failed, since, named.digest.clone(), named.size)
+                })
+                .collect()
+        });
+        lacking.sort_unstable();
+        self.count
+            .set(i64::try_from(lacking.len()).unwrap_or(i64::MAX));
+        if lacking.is_empty() {
+            failures.clear();
+        }
+        lacking
+            .into_iter()
+            .map(|(_, _, digest, size)| PackageReference { digest, size })
+            .collect()
+    }
+
+    /// Returns true if the file was fetched.
+    async fn fetch_one(&self, file: PackageReference) -> bool {
+        let Err(error) = self.fetch(&file).await else {
+            return true;
+        };
+        let mut failures = self.failures.lock();
+        let count = failures.entry(file.digest.clone()).or_insert(0);
+        *count += 1;
+        if *count == 1 {
+            let name = self.store.kind().name;
+            tracing::warn!(digest = %file.digest, %error, "could not fetch a {name}: trying again");
+        }
+        false
+    }
+
+    async fn fetch(&self, file: &PackageReference) -> Result<(), FetchError> {
+        let mut failed = FetchError::Nowhere;
+        for peer in self.peers_for(&file.digest) {
+            match self.fetch_from(&peer, file).await {
+                Ok(()) => {
+                    let name = self.store.kind().name;
+                    tracing::info!(digest = %file.digest, from = peer.member, "fetched a {name}");
+                    return Ok(());
+                }
+                Err(FetchError::Nowhere) => {}
+                Err(FetchError::Unreachable) => failed = FetchError::Unreachable,
+                Err(error @ FetchError::Unkept(_)) => return Err(error),
+            }
+        }
+        Err(failed)
+    }
+
+    async fn fetch_from(&self, peer: &Peer, file: &PackageReference) -> Result<(), FetchError> {
+        let digest = &file.digest;
+        for _ in 0..CROSSINGS_MAX {
+            let offset = self.store.partial_size(digest).await;
+            let offset = offset.map_err(ReceiveError::from)?;
+            let bytes = self.open(peer, digest, offset).await?.bytes_stream();
+            match self.store.receive(digest, offset, file.size, bytes).await {
+                Ok(UploadProgress::Whole | UploadProgress::Already) => return Ok(()),
+                // Another transfer was faster.
+                Err(ReceiveError::Offset(_)) => {}
+                Ok(UploadProgress::Part(_)) | Err(ReceiveError::BrokenOff { .. }) => {
+                    return Err(FetchError::Unreachable);
+                }
+                Err(error @ (ReceiveError::Mismatch { .. } | ReceiveError::TooLong(_))) => {
+                    tracing::warn!(%digest, from = peer.member, %error, "a peer sent a damaged copy");
+                    return Err(FetchError::Nowhere);
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Err(FetchError::Unreachable)
+    }
+
+    /// The other pacemakers, starting with a different one for each file.
+    fn peers_for(&self, digest: &Digest) -> Vec<Peer> {
+        let mut peers = self.peers.group().others();
+        if !peers.is_empty() {
+            let first = usize::from(digest.as_str().as_bytes()[0]) % peers.len();
+            peers.rotate_left(first);
+        }
+        peers
+    }
+
+    /// Requests a file from a peer, from `offset` on.
+    async fn open(
+        &self,
+        peer: &Peer,
+        digest: &Digest,
+        offset: u64,
+    ) -> Result<Response, FetchError> {
+        let request = self
+            .peers
+            .request(peer, Method::GET, &self.store.replica_path(digest))
+            .map_err(|_| FetchError::Unreachable)?
+            .header(RANGE, format!("bytes={offset}-"));
+        match tokio::time::timeout(ANSWER_TIMEOUT, request.send()).await {
+            Ok(Ok(answer)) if answer.status().is_success() => Ok(answer),
+            Ok(Ok(answer)) if answer.status() == StatusCode::NOT_FOUND => Err(FetchError::Nowhere),
+            Ok(_) | Err(_) => Err(FetchError::Unreachable),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,81 @@
+//! Tests of fetching, with peers that misbehave.
+
+use futures_util::TryStreamExt as _;
+use tokio::time::timeout;
+
+use super::*;
+use crate::storage::blobs::fake_http_peer::{
+    FakePeer, PeerBehavior, deaf, group, nobody, put, store,
+};
+
+const SOON: Duration = Duration::from_secs(15);
+
+#[tokio::test]
+async fn package_comes_from_whoever_has_it_sound() {
+    let (_directory, mine) = store();
+    let peers = [
+        FakePeer::start(PeerBehavior::Lies).await,
+        FakePeer::start(PeerBehavior::BreaksOff(1)).await,
+        FakePeer::start(PeerBehavior::Well).await,
+        FakePeer::start(PeerBehavior::Lies).await,
+    ];
+    let mut package = None;
+    for peer in &peers {
+        package = Some(put(&peer.store).await);
+    }
+    let package = package.unwrap();
+    let empty = FakePeer::start(PeerBehavior::Well).await;
+    let mut addresses = vec![nobody().await, empty.address];
+    addresses.extend(peers.iter().map(|peer| peer.address));
+    let fetches = fetches(&mine, &addresses);
+
+    assert!(
+        timeout(SOON, fetches.fetch_one(package.clone()))
+            .await
+            .unwrap()
+    );
+
+    assert!(mine.holds(&package.digest));
+    assert!(mine.is_sound(&package.digest, Duration::ZERO).await);
+}
+
+#[tokio::test]
+async fn package_that_is_lacking_is_passed_on_from_a_peer() {
+    let (_directory, mine) = store();
+    let empty = FakePeer::start(PeerBehavior::Well).await;
+    let peer = FakePeer::start(PeerBehavior::Well).await;
+    let package = put(&peer.store).await;
+    let fetches = fetches(&mine, &[nobody().await, empty.address, peer.address]);
+
+    let (begin, end) = (
+        fetches.stream(&package, 0),
+        fetches.stream(&package, 3_999_999),
+    );
+    let begin: Vec<Bytes> = timeout(SOON, begin.try_collect()).await.unwrap().unwrap();
+    let end: Vec<Bytes> = timeout(SOON, end.try_collect()).await.unwrap().unwrap();
+
+    assert_eq!(Digest::of(&begin.concat()), package.digest);
+    assert_eq!(end.concat(), begin.concat()[3_999_999..]);
+}
+
+#[tokio::test]
+async fn package_that_nobody_has_is_said_to_be_nowhere() {
+    let (_directory, mine) = store();
+    let empty = FakePeer::start(PeerBehavior::Well).await;
+    let (_listener, deaf) = deaf().await;
+    let package = put(&store().1).await;
+
+    let nowhere = fetches(&mine, &[empty.address]).fetch(&package).await;
+    assert!(matches!(nowhere, Err(FetchError::Nowhere)));
+    let unknown = fetches(&mine, &[empty.address, deaf]).fetch(&package).await;
+    assert!(matches!(unknown, Err(FetchError::Unreachable)));
+    let elsewhere = fetches(&mine, &[empty.address, nobody().await]);
+    assert!(!elsewhere.is_elsewhere(&package.digest).await);
+    let stream = elsewhere.stream(&package, 0);
+    let read: io::Result<Vec<Bytes>> = stream.try_collect().await;
+    assert!(read.is_err());
+}
+
+fn fetches(store: &Store, addresses: &[std::net::SocketAddr]) -> Fetches {
+    Fetches::new(store.clone(), group(addresses), Gauge::default())
+}

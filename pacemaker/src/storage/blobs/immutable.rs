@@ -1,0 +1,429 @@
+//! Complete files, which are named by the digest of their bytes, arrive in parts and never change.
+//!
+//! ```text
+//! packages/ab/abcdef…      whole, verified, durable
+//! packages/partial/abcdef… what has arrived of an upload, or of a peer's copy; see [`Incoming`]
+//! ```
+//! Data is written as it arrives, and never kept in memory. At the end, the digest is verified, and the file is
+//! flushed and renamed into place. So a file exists completely or not at all. Only one writer at a time writes a
+//! digest; others wait for it. If the disk is full or cannot flush, the writer fails and its space is freed. The
+//! digest is also computed when a file is read. A damaged file is deleted, and fetched again.
+
+mod reading;
+mod unnamed;
+mod upload;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+use std::{fs, io};
+
+use bytes::Bytes;
+use common::digest::Digest;
+use common::time::Timestamp;
+use futures_util::{Stream, StreamExt as _};
+use host::{is_full, sync_directory};
+use pacemaker_core::State;
+use parking_lot::{Mutex, RwLock};
+
+use super::disk::{self, GRACE, blocking};
+use super::disk_space;
+use upload::Upload;
+
+/// How long an interrupted upload is kept if it is not continued.
+const PARTIAL_MAX_AGE: Duration = Duration::from_secs(24 * 60 * 60);
+/// How much of a file is read at once.
+const READ_BYTES: usize = 128 * 1024;
+/// How long a sender may be silent before its upload is considered interrupted.
+const SENDER_PATIENCE: Duration = Duration::from_secs(30);
+/// The directory of incomplete files.
+const PARTIAL: &str = "partial";
+
+/// What distinguishes one kind of complete files.
+#[derive(Debug)]
+pub(super) struct StoredFiles {
+    /// What people call such a file.
+    pub(super) name: &'static str,
+    /// Their directory inside the pacemaker's.
+    pub(super) directory: &'static str,
+    /// The path of a peer's copies, each of which is below it, under its digest.
+    pub(super) replicas: &'static str,
+    /// The files that the state names; the others are deleted.
+    pub(super) named: fn(&State) -> Box<dyn Iterator<Item = ReferencedFile<'_>> + '_>,
+}
+
+/// A file that the state names.
+#[derive(Debug)]
+pub(super) struct ReferencedFile<'a> {
+    pub(super) digest: &'a Digest,
+    pub(super) size: u64,
+    pub(super) since: Timestamp,
+}
+
+/// The files of one kind on this disk; clones share their state.
+#[derive(Clone, Debug)]
+pub(crate) struct Store {
+    inner: Arc<Inner>,
+}
+
+#[derive(Debug)]
+struct Inner {
+    kind: &'static StoredFiles,
+    directory: PathBuf,
+    /// The complete files. This saves asking the disk, which is what really matters.
+    held: RwLock<BTreeSet<Digest>>,
+    /// The files that are being written, waited for or relied on.
+    busy: Mutex<BTreeMap<Digest, Arc<Turn>>>,
+}
+
+/// Locked by the writer of a file.
+type Turn = tokio::sync::Mutex<()>;
+
+/// While this exists, a file is not deleted for not being named.
+#[derive(Debug)]
+pub(crate) struct KeepGuard(Arc<Turn>);
+
+/// A file that is being uploaded.
+#[derive(Clone, Debug)]
+pub(crate) struct Incoming {
+    digest: Digest,
+    /// The name of its incomplete file on the disk.
+    parts: Digest,
+}
+
+impl Incoming {
+    /// A file that its sender must send completely, even if others have sent parts of it: the sender may only know its
+    /// digest and its end.
+    pub(crate) fn from_start(digest: &Digest, sender: &str) -> Self {
+        Self {
+            parts: Digest::of(format!("{digest} of {sender}").as_bytes()),
+            digest: digest.clone(),
+        }
+    }
+
+    /// True if the sender may continue what others have sent.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.parts == self.digest
+    }
+
+    /// The digest of its bytes.
+    pub(crate) fn digest(&self) -> &Digest {
+        &self.digest
+    }
+}
+
+/// A file that any sender may continue.
+impl From<&Digest> for Incoming {
+    fn from(digest: &Digest) -> Self {
+        Self {
+            digest: digest.clone(),
+            parts: digest.clone(),
+        }
+    }
+}
+
+/// The result of a part of an upload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum UploadProgress {
+    /// The file is complete and durable.
+    Whole,
+    /// The file was already complete, and nothing was read.
+    Already,
+    /// This many bytes have arrived so far.
+    Part(u64),
+}
+
+/// Why a part of an upload was refused.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReceiveError {
+    /// It does not begin where the last one ended.
+    #[error("the upload continues at byte {0}")]
+    Offset(u64),
+    /// There are more bytes than were announced.
+    #[error("the upload has more than the announced {0} bytes")]
+    TooLong(u64),
+    /// Everything arrived, but the digest is wrong.
+    #[error("the content has the digest {found}")]
+    Mismatch {
+        /// The digest of what arrived.
+        found: Digest,
+    },
+    /// The sender stopped early; what arrived is kept.
+    #[error("the upload was interrupted after {length} bytes")]
+    BrokenOff {
+        /// The number of bytes that have arrived.
+        length: u64,
+    },
+    /// The disk has too little room, and the upload was deleted.
+    #[error(transparent)]
+    NoRoom(#[from] disk_space::Shortage),
+    /// The disk is full, and the upload was deleted.
+    #[error("the pacemaker's disk is full")]
+    Full,
+    /// The disk could not store what was written, and the upload was deleted.
+    #[error("could not flush an upload to the disk")]
+    Unflushed(#[source] io::Error),
+    /// The disk failed.
+    #[error("could not write an upload")]
+    Io(#[source] io::Error),
+}
+
+impl From<io::Error> for ReceiveError {
+    fn from(error: io::Error) -> Self {
+        if is_full(&error) {
+            Self::Full
+        } else {
+            Self::Io(error)
+        }
+    }
+}
+
+impl Store {
+    /// Creates the directories inside the pacemaker's, and lists what is there. Blocks.
+    pub(super) fn open(kind: &'static StoredFiles, directory: &Path) -> io::Result<Self> {
+        let directory = directory.join(kind.directory);
+        disk::make(&directory.join(PARTIAL))?;
+        sync_directory(&directory)?;
+        let store = Self {
+            inner: Arc::new(Inner {
+                kind,
+                directory,
+                held: RwLock::default(),
+                busy: Mutex::default(),
+            }),
+        };
+        store.look()?;
+        Ok(store)
+    }
+
+    /// The free space on its disk, if the system reports it. Blocks.
+    pub(crate) fn free_bytes(&self) -> Option<u64> {
+        host::free_bytes(&self.inner.directory)
+    }
+
+    /// What distinguishes this kind of files.
+    pub(super) fn kind(&self) -> &'static StoredFiles {
+        self.inner.kind
+    }
+
+    /// The path of a peer's copy of a file.
+    pub(super) fn replica_path(&self, digest: &Digest) -> String {
+        format!("{}/{digest}", self.inner.kind.replicas)
+    }
+
+    /// Lists the complete files on the disk: some may have been deleted by hand. Blocks.
+    pub(super) fn look(&self) -> io::Result<()> {
+        let before = self.held();
+        let mut found = BTreeSet::new();
+        for shard in fs::read_dir(&self.inner.directory)? {
+            let shard = shard?;
+            if shard.file_name() != PARTIAL && shard.file_type()?.is_dir() {
+                let files = disk::list(&shard.path())?;
+                found.extend(files.iter().filter_map(|file| file.name.parse().ok()));
+            }
+        }
+        let mut held = self.inner.held.write();
+        for digest in before.difference(&found) {
+            tracing::warn!(%digest, "a {} has disappeared from the disk", self.kind().name);
+            held.remove(digest);
+        }
+        held.extend(found);
+        Ok(())
+    }
+
+    /// True if the complete file is here, without asking the disk.
+    pub(super) fn holds(&self, digest: &Digest) -> bool {
+        self.inner.held.read().contains(digest)
+    }
+
+    /// The complete files, in order.
+    pub(super) fn held(&self) -> BTreeSet<Digest> {
+        self.inner.held.read().clone()
+    }
+
+    /// The length of a complete file.
+    pub(crate) async fn size(&self, digest: &Digest) -> io::Result<Option<u64>> {
+        let path = self.whole(digest);
+        let size = blocking(move || disk::length(&path)).await?;
+        if size.is_none() && self.inner.held.write().remove(digest) {
+            tracing::warn!(%digest, "a {} has disappeared from the disk", self.kind().name);
+        }
+        Ok(size)
+    }
+
+    /// How much of a file has arrived.
+    pub(crate) async fn partial_size(&self, file: impl Into<Incoming>) -> io::Result<u64> {
+        let path = self.partial(&file.into().parts);
+        blocking(move || Ok(disk::length(&path)?.unwrap_or(0))).await
+    }
+
+    /// Keeps a file from being deleted while the state does not name it.
+    pub(crate) fn keep(&self, digest: &Digest) -> KeepGuard {
+        let mut busy = self.inner.busy.lock();
+        // Removes the files that are not in use.
+        busy.retain(|_, turn| Arc::strong_count(turn) > 1);
+        KeepGuard(Arc::clone(busy.entry(digest.clone()).or_default()))
+    }
+
+    /// Receives the bytes of a file from `offset` on. The whole file has `total` bytes.
+    ///
+    /// What has arrived is kept if the sender stops early, or if this future is dropped.
+    pub(crate) async fn receive<E>(
+        &self,
+        file: impl Into<Incoming>,
+        offset: u64,
+        total: u64,
+        mut body: impl Stream<Item = Result<Bytes, E>> + Unpin,
+    ) -> Result<UploadProgress, ReceiveError> {
+        let file = file.into();
+        let turn = self.keep(&file.parts).0.lock_owned().await;
+        if file.is_shared() && self.size(&file.digest).await?.is_some() {
+            // The file may have been copied there by hand.
+            self.inner.held.write().insert(file.digest);
+            return Ok(UploadProgress::Already);
+        }
+        let store = self.clone();
+        let begin = move || Upload::begin(store, file, offset, total, turn);
+        // The writer of a piece holds the lock until it is written, even if this future is dropped. So the next upload
+        // begins after that piece.
+        let mut upload = blocking(begin).await?;
+        let is_broken = loop {
+            match tokio::time::timeout(SENDER_PATIENCE, body.next()).await {
+                Ok(Some(Ok(piece))) => upload = blocking(move || upload.write(&piece)).await?,
+                Ok(None) => break false,
+                Ok(Some(Err(_))) | Err(_) => break true,
+            }
+        };
+        let length = upload.length();
+        if length >= total {
+            blocking(move || upload.publish()).await?;
+            Ok(UploadProgress::Whole)
+        } else if is_broken {
+            Err(ReceiveError::BrokenOff { length })
+        } else {
+            Ok(UploadProgress::Part(length))
+        }
+    }
+
+    /// Makes sure that a complete file survives a power cut, and gives it a new date. The process that renamed it may
+    /// have been killed before the flush, and long ago. If the file cannot be flushed, it is deleted: see
+    /// [`Upload::publish`].
+    pub(crate) async fn make_durable(&self, digest: &Digest) -> io::Result<()> {
+        let (store, digest) = (self.clone(), digest.clone());
+        blocking(move || {
+            let whole = store.whole(&digest);
+            let file = fs::File::options().append(true).open(&whole)?;
+            let flush = || {
+                file.set_modified(SystemTime::now())?;
+                file.sync_all()?;
+                sync_directory(whole.parent().unwrap_or(&whole))?;
+                sync_directory(&store.inner.directory)
+            };
+            flush().inspect_err(|_| store.remove_damaged(&digest))
+        })
+        .await
+    }
+
+    /// Deletes files that the state does not name and that were not requested lately, and abandoned uploads. Blocks.
+    pub(super) fn collect(&self, is_named: impl Fn(&Digest) -> bool) -> io::Result<()> {
+        for digest in self.held() {
+            if let Err(error) = self.remove_if_needless(&digest, &is_named, GRACE) {
+                let name = self.kind().name;
+                tracing::warn!(%digest, %error, "could not delete a {name} that is not needed");
+            }
+        }
+        for file in disk::list(&self.inner.directory.join(PARTIAL))? {
+            if !file.is_older_than(PARTIAL_MAX_AGE) {
+                continue;
+            }
+            tracing::info!(path = %file.path.display(), "deleting an abandoned upload");
+            match file.name.parse() {
+                Ok(digest) => {
+                    self.unless_busy(&digest, || Ok(Some(disk::clear(&file.path))))?;
+                }
+                // Earlier releases moved files there before deleting them.
+                Err(_) => {
+                    disk::clear(&file.path);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes a file if the state does not name it, and it was not requested within `grace`. Blocks.
+    pub(super) fn remove_if_needless(
+        &self,
+        digest: &Digest,
+        is_named: impl Fn(&Digest) -> bool,
+        grace: Duration,
+    ) -> io::Result<()> {
+        let path = self.whole(digest);
+        let removed = self.unless_busy(digest, || {
+            let is_needless = !is_named(digest)
+                && disk::present(fs::metadata(&path))?
+                    .map(|metadata| metadata.modified())
+                    .transpose()?
+                    .is_some_and(|modified| disk::is_older_than(modified, grace));
+            if is_needless {
+                self.take_away(digest)
+            } else {
+                Ok(None)
+            }
+        })?;
+        if removed.is_some() {
+            tracing::info!(%digest, "deleted a {} that is not needed", self.kind().name);
+        }
+        Ok(())
+    }
+
+    /// Runs something short if a file is not in use, and keeps it from being used in the meantime.
+    fn unless_busy<T>(
+        &self,
+        digest: &Digest,
+        work: impl FnOnce() -> io::Result<Option<T>>,
+    ) -> io::Result<Option<T>> {
+        let busy = self.inner.busy.lock();
+        match busy.get(digest) {
+            Some(turn) if Arc::strong_count(turn) > 1 => Ok(None),
+            Some(_) | None => work(),
+        }
+    }
+
+    /// Deletes a complete file whose content is wrong, even if it is in use: those who need it must fetch it again.
+    /// Blocks.
+    fn remove_damaged(&self, digest: &Digest) {
+        let name = self.kind().name;
+        tracing::error!(%digest, "a {name} is damaged on the disk: deleting it and fetching it again");
+        if let Err(error) = self.take_away(digest) {
+            tracing::error!(%digest, %error, "could not delete a damaged {name}");
+        }
+    }
+
+    /// Deletes a complete file. Its space is freed when the returned handle is dropped, which takes a while for a
+    /// large one.
+    fn take_away(&self, digest: &Digest) -> io::Result<Option<fs::File>> {
+        self.inner.held.write().remove(digest);
+        let path = self.whole(digest);
+        let file = disk::present(fs::File::open(&path))?;
+        disk::remove(&path)?;
+        Ok(file)
+    }
+
+    fn whole(&self, digest: &Digest) -> PathBuf {
+        whole_in(&self.inner.directory, digest)
+    }
+
+    fn partial(&self, digest: &Digest) -> PathBuf {
+        self.inner.directory.join(PARTIAL).join(digest.as_str())
+    }
+}
+
+/// The path of a complete file in the directory of its kind.
+pub(super) fn whole_in(directory: &Path, digest: &Digest) -> PathBuf {
+    let (shard, _) = digest.as_str().split_at(2);
+    directory.join(shard).join(digest.as_str())
+}
+
+#[cfg(test)]
+mod tests;

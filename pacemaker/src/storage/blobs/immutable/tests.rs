@@ -1,0 +1,212 @@
+//! Tests of complete files on one disk.
+
+use std::convert::Infallible;
+use std::path::Path;
+
+use futures_util::stream;
+use tempfile::TempDir;
+
+use super::*;
+use crate::storage::blobs::fake_http_peer::store;
+
+#[tokio::test]
+async fn upload_in_parts_becomes_one_package() {
+    let (directory, store) = store();
+    let digest = Digest::of(b"hello, world");
+
+    assert_eq!(
+        put(&store, &digest, 0, 12, &[b"hel", b"lo"]).await.unwrap(),
+        UploadProgress::Part(5)
+    );
+    assert_eq!(store.partial_size(&digest).await.unwrap(), 5);
+    let wrong = put(&store, &digest, 3, 12, &[b"lo, world"])
+        .await
+        .unwrap_err();
+    assert!(matches!(wrong, ReceiveError::Offset(5)));
+    assert_eq!(
+        put(&store, &digest, 5, 12, &[b", world"]).await.unwrap(),
+        UploadProgress::Whole
+    );
+
+    store.make_durable(&digest).await.unwrap();
+    assert_eq!(store.size(&digest).await.unwrap(), Some(12));
+    assert_eq!(
+        put(&store, &digest, 0, 12, &[b"hello, world"])
+            .await
+            .unwrap(),
+        UploadProgress::Already
+    );
+    assert_eq!(names(&directory, PARTIAL), Vec::<String>::new());
+    assert!(store.holds(&digest));
+}
+
+#[tokio::test]
+async fn bytes_that_are_not_the_package_leave_nothing() {
+    let (directory, store) = store();
+    let digest = Digest::of(b"right");
+
+    let error = put(&store, &digest, 0, 5, &[b"wrong"]).await.unwrap_err();
+    assert!(matches!(error, ReceiveError::Mismatch { .. }));
+    let error = put(&store, &digest, 0, 5, &[b"right", b"!"])
+        .await
+        .unwrap_err();
+    assert!(matches!(error, ReceiveError::TooLong(5)));
+
+    assert_eq!(store.size(&digest).await.unwrap(), None);
+    assert_eq!(names(&directory, PARTIAL), Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn broken_upload_keeps_what_arrived() {
+    let (_directory, store) = store();
+    let digest = Digest::of(b"abcdef");
+
+    let body = stream::iter([Ok(Bytes::from_static(b"abc")), Err("reset by peer")]);
+    let error = store.receive(&digest, 0, 6, body).await.unwrap_err();
+
+    assert!(matches!(error, ReceiveError::BrokenOff { length: 3 }));
+    assert_eq!(
+        put(&store, &digest, 3, 6, &[b"def"]).await.unwrap(),
+        UploadProgress::Whole
+    );
+}
+
+#[tokio::test]
+async fn what_was_given_up_and_what_nobody_names_goes_when_it_is_old() {
+    let (directory, store) = store();
+    let [old, young] = ["old", "young"].map(|name| Digest::of(name.as_bytes()));
+    put(&store, &old, 0, 3, &[b"o"]).await.unwrap();
+    put(&store, &young, 0, 5, &[b"y"]).await.unwrap();
+    age(&store.partial(&old), PARTIAL_MAX_AGE);
+    let debris = directory.path().join("packages/partial/abc.removed");
+    fs::write(&debris, "of an earlier release").unwrap();
+    age(&debris, PARTIAL_MAX_AGE);
+    let whole = ["named", "recent", "counted on", "needless"];
+    let [named, recent, counted, needless] = whole.map(|name| Digest::of(name.as_bytes()));
+    for (digest, content) in [&named, &recent, &counted, &needless]
+        .into_iter()
+        .zip(whole)
+    {
+        let length = content.len() as u64;
+        put(&store, digest, 0, length, &[content.as_bytes()])
+            .await
+            .unwrap();
+        if *digest != recent {
+            age(&store.whole(digest), GRACE);
+        }
+    }
+
+    let kept = store.keep(&counted);
+    store.collect(|digest| *digest == named).unwrap();
+
+    assert_eq!(names(&directory, PARTIAL), [young.to_string()]);
+    let held = BTreeSet::from([named.clone(), recent.clone(), counted]);
+    assert_eq!(store.held(), held);
+    assert_eq!(store.size(&needless).await.unwrap(), None);
+    drop(kept);
+    store.collect(|digest| *digest == named).unwrap();
+    assert_eq!(store.held(), BTreeSet::from([named, recent]));
+}
+
+#[tokio::test]
+async fn damaged_package_is_never_read_to_its_end_and_goes() {
+    let (_directory, store) = store();
+    let content = vec![7; 3 * READ_BYTES];
+    let digest = Digest::of(&content);
+    let size = content.len() as u64;
+    for (at, is_read) in [(0, true), (size - 1, true), (READ_BYTES as u64, false)] {
+        let body = stream::iter([Ok::<_, Infallible>(Bytes::from(content.clone()))]);
+        store.receive(&digest, 0, size, body).await.unwrap();
+        flip_a_bit(&store.whole(&digest), at);
+
+        if is_read {
+            let bytes = store.read(&digest, size, 0).await.unwrap().unwrap();
+            let read: Vec<io::Result<Bytes>> = bytes.collect().await;
+            let (last, before) = read.split_last().unwrap();
+            assert_eq!(
+                last.as_ref().unwrap_err().kind(),
+                io::ErrorKind::InvalidData
+            );
+            assert!(before.len() < 3, "the last piece is held back");
+        } else {
+            assert!(!store.is_sound(&digest, Duration::ZERO).await);
+        }
+
+        assert!(!store.holds(&digest));
+        assert_eq!(store.size(&digest).await.unwrap(), None);
+    }
+}
+
+#[tokio::test]
+async fn package_that_was_cut_short_is_not_read() {
+    let (_directory, store) = store();
+    let digest = Digest::of(b"hello, world");
+    put(&store, &digest, 0, 12, &[b"hello, world"])
+        .await
+        .unwrap();
+    let file = fs::File::options()
+        .write(true)
+        .open(store.whole(&digest))
+        .unwrap();
+    file.set_len(5).unwrap();
+
+    assert!(store.read(&digest, 12, 0).await.unwrap().is_none());
+    assert!(!store.holds(&digest));
+}
+
+#[tokio::test]
+async fn package_that_someone_took_from_the_disk_is_missed() {
+    let (directory, store) = store();
+    let (gone, there) = (Digest::of(b"gone"), Digest::of(b"there"));
+    put(&store, &gone, 0, 4, &[b"gone"]).await.unwrap();
+    put(&store, &there, 0, 5, &[b"there"]).await.unwrap();
+    fs::remove_file(store.whole(&gone)).unwrap();
+
+    store.look().unwrap();
+
+    assert_eq!(store.held(), BTreeSet::from([there.clone()]));
+    let again = Store::open(store.kind(), directory.path()).unwrap();
+    assert_eq!(again.held(), BTreeSet::from([there]));
+}
+
+fn flip_a_bit(path: &Path, at: u64) {
+    use std::os::unix::fs::FileExt as _;
+
+    let file = fs::File::options()
+        .read(true)
+        .write(true)
+        .open(path)
+        .unwrap();
+    let mut byte = [0];
+    file.read_exact_at(&mut byte, at).unwrap();
+    file.write_all_at(&[byte[0] ^ 1], at).unwrap();
+}
+
+/// Sets the age of a file.
+fn age(path: &Path, age: Duration) {
+    let file = fs::File::options().write(true).open(path).unwrap();
+    file.set_modified(SystemTime::now() - age).unwrap();
+}
+
+async fn put(
+    store: &Store,
+    digest: &Digest,
+    offset: u64,
+    total: u64,
+    pieces: &[&[u8]],
+) -> Result<UploadProgress, ReceiveError> {
+    let pieces: Vec<Result<Bytes, Infallible>> = pieces
+        .iter()
+        .map(|piece| Ok(Bytes::copy_from_slice(piece)))
+        .collect();
+    store
+        .receive(digest, offset, total, stream::iter(pieces))
+        .await
+}
+
+fn names(directory: &TempDir, inner: &str) -> Vec<String> {
+    fs::read_dir(directory.path().join("packages").join(inner))
+        .unwrap()
+        .map(|item| item.unwrap().file_name().to_string_lossy().into_owned())
+        .collect()
+}

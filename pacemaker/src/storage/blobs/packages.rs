@@ -1,0 +1,223 @@
+//! Packages: complete files that every pacemaker has.
+//!
+//! ```text
+//! upload ──► receive ──► push to a majority ──► CommitPackage ──► peers that lack it fetch it
+//!
+//! needless for a while ──leader──► ForgetPackages ──the log──► unnamed for a while ──each──► removed
+//! ```
+//! The leader proposes to delete packages that it has itself seen unused: for [`PACKAGE_GRACE`] if they were never
+//! used, and otherwise for [`USED_GRACE`]. The log checks again, so a deployment that came first wins. An upload in
+//! progress keeps its file.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use common::assignment::PackageReference;
+use common::digest::Digest;
+use futures_util::StreamExt as _;
+use futures_util::stream::BoxStream;
+use pacemaker_core::State;
+use pacemaker_core::command::{Command, ForgetPackages};
+use pacemaker_core::limits::PACKAGE_GRACE;
+use tokio::time::Instant;
+
+use super::disk::blocking;
+use super::fetch::Fetches;
+use super::immutable::{ReferencedFile, Store, StoredFiles, whole_in};
+use super::push::Pushes;
+use crate::consensus::peer_requests::{Pacemakers, REPLICA_PACKAGES};
+use crate::consensus::replica::Replica;
+use crate::monitoring::metrics::Metrics;
+use crate::raft::Proposer;
+
+/// The time between two searches for unused packages. Deleting one takes three of them.
+pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
+/// A package that was used stays this long after its last user has gone. A
+/// deployment that has just looked it up arrives within this time.
+const USED_GRACE: Duration = Duration::from_secs(9);
+/// Packages that one log entry removes.
+const FORGET_AT_ONCE: usize = 1_000;
+
+pub(super) static KIND: StoredFiles = StoredFiles {
+    name: "package",
+    directory: "packages",
+    replicas: REPLICA_PACKAGES,
+    named,
+};
+
+fn named(state: &State) -> Box<dyn Iterator<Item = ReferencedFile<'_>> + '_> {
+    let packages = state.packages().iter();
+    Box::new(packages.map(|(digest, record)| ReferencedFile {
+        digest,
+        size: record.size,
+        since: record.committed,
+    }))
+}
+
+/// The path of a package in a pacemaker's directory.
+pub(crate) fn package_path(directory: &Path, digest: &Digest) -> PathBuf {
+    whole_in(&directory.join(KIND.directory), digest)
+}
+
+/// The packages on this disk, and their transfers from and to the peers; clones share their state.
+#[derive(Clone, Debug)]
+pub(crate) struct Packages {
+    /// On this disk.
+    pub(crate) store: Store,
+    /// From the peers.
+    pub(crate) fetches: Fetches,
+    /// To the peers.
+    pub(crate) pushes: Pushes,
+}
+
+impl Packages {
+    /// Opens the packages in the pacemaker's directory. Blocks.
+    pub(super) fn open(
+        directory: &Path,
+        peers: &Pacemakers,
+        metrics: &Metrics,
+    ) -> io::Result<Self> {
+        let store = Store::open(&KIND, directory)?;
+        let lacking = metrics.packages_lacking.clone();
+        Ok(Self {
+            fetches: Fetches::new(store.clone(), peers.clone(), lacking),
+            pushes: Pushes::new(store.clone(), peers.clone()),
+            store,
+        })
+    }
+
+    /// The bytes of a package, from this disk or from a peer.
+    pub(crate) async fn bytes(
+        &self,
+        package: &PackageReference,
+    ) -> io::Result<BoxStream<'static, io::Result<Bytes>>> {
+        let here = self.store.read(&package.digest, package.size, 0).await?;
+        Ok(match here {
+            Some(bytes) => bytes.boxed(),
+            None => self.fetches.stream(package, 0).boxed(),
+        })
+    }
+}
+
+/// The packages that no version needs, and since when this process has known that.
+#[derive(Debug, Default)]
+pub(super) struct UnusedPackages(BTreeMap<Digest, Instant>);
+
+impl UnusedPackages {
+    /// On the leader: proposes to remove packages that have been unused for long enough.
+    pub(super) async fn forget(&mut self, replica: &Replica, proposer: &Proposer) {
+        if !proposer.status().is_leader {
+            self.0.clear();
+            return;
+        }
+        let time = replica.now();
+        let needless = replica.read(|state| {
+            let was_used =
+                |digest: &Digest| state.packages().get(digest).is_some_and(|one| one.was_used);
+            let grace = |digest: &Digest| {
+                if was_used(digest) {
+                    USED_GRACE
+                } else {
+                    PACKAGE_GRACE.duration()
+                }
+            };
+            let needless = state.needless_packages(time).into_iter();
+            needless
+                .map(|digest| (digest.clone(), grace(&digest)))
+                .collect()
+        });
+        let digests = self.ripe(&needless, Instant::now());
+        if digests.is_empty() {
+            return;
+        }
+        let count = digests.len();
+        match proposer
+            .propose(Command::ForgetPackages(ForgetPackages { digests }))
+            .await
+        {
+            Ok(Ok(_)) => tracing::info!(count, "removed packages that no release needs"),
+            Ok(Err(rejection)) => tracing::warn!(%rejection, "could not remove unused packages"),
+            Err(error) => tracing::warn!(%error, "could not remove unused packages"),
+        }
+    }
+
+    /// Records the packages that are unused now, each with its grace, and returns some whose grace has passed.
+    fn ripe(&mut self, needless: &BTreeMap<Digest, Duration>, now: Instant) -> BTreeSet<Digest> {
+        self.0.retain(|digest, _| needless.contains_key(digest));
+        let ripe = needless.iter().filter(|(digest, grace)| {
+            let since = self.0.entry((*digest).clone()).or_insert(now);
+            now.duration_since(*since) >= **grace
+        });
+        let ripe: Vec<_> = ripe.map(|(digest, _)| digest.clone()).collect();
+        ripe.into_iter().take(FORGET_AT_ONCE).collect()
+    }
+}
+
+/// The packages that this process has seen in the state at its last search.
+///
+/// Only the log removes a package from the state, so its file can go at once. Other files that the state does not name
+/// wait for an hour: they may belong to an upload, or the state may be a wrong backup.
+#[derive(Debug, Default)]
+pub(super) struct SeenPackages(BTreeSet<Digest>);
+
+impl SeenPackages {
+    /// Deletes the files of packages that the state has forgotten.
+    pub(super) async fn delete_forgotten(&mut self, store: &Store, replica: &Arc<Replica>) {
+        let forgotten: BTreeSet<Digest> = replica.read(|state| {
+            let named = state.packages();
+            let new: Vec<Digest> = named
+                .keys()
+                .filter(|one| !self.0.contains(*one))
+                .cloned()
+                .collect();
+            self.0.extend(new);
+            self.0
+                .iter()
+                .filter(|one| !named.contains_key(*one))
+                .cloned()
+                .collect()
+        });
+        for digest in forgotten {
+            self.0.remove(&digest);
+            let (store, replica, file) = (store.clone(), Arc::clone(replica), digest.clone());
+            let is_named = move |digest: &Digest| replica.read(|state| state.has_package(digest));
+            // A file that was requested since the last search may belong to a new upload, so it waits for the hour.
+            if let Err(error) =
+                blocking(move || store.remove_if_needless(&file, is_named, SWEEP_INTERVAL)).await
+            {
+                tracing::warn!(%digest, %error, "could not delete a package that is not needed");
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_needless_again_is_so_from_then_on() {
+        let mut seen = UnusedPackages::default();
+        let [one, other] = ["one", "other"].map(|name| Digest::of(name.as_bytes()));
+        let only = BTreeSet::from([one.clone()]);
+        let both = BTreeSet::from([one, other]);
+        let begin = Instant::now();
+        let at = |half_graces: u32| begin + PACKAGE_GRACE.duration() / 2 * half_graces;
+
+        let mut ripe = |needless: &BTreeSet<Digest>, now| {
+            let graces = needless
+                .iter()
+                .map(|one| (one.clone(), PACKAGE_GRACE.duration()));
+            seen.ripe(&graces.collect(), now)
+        };
+
+        assert!(ripe(&both, at(0)).is_empty());
+        assert!(ripe(&only, at(1)).is_empty());
+        assert_eq!(ripe(&both, at(2)), only);
+        assert_eq!(ripe(&both, at(4)), both);
+    }
+}

@@ -1,0 +1,251 @@
+//! Copies an uploaded file to a majority of the voters, before the state names it.
+//!
+//! The file is sent to all peers at once, to each from where its copy ends. Once a majority has it, the others fetch
+//! what they lack themselves, so a slow or dead peer delays nothing.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use common::api::{UPLOAD_LENGTH, UPLOAD_OFFSET};
+use common::assignment::PackageReference;
+use futures_util::StreamExt as _;
+use host::Backoff;
+use http::{Method, StatusCode};
+use reqwest::{Body, RequestBuilder};
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+use super::immutable::Store;
+use super::majority::majority;
+use crate::consensus::peer_requests::{ANSWER_TIMEOUT, Pacemakers, Peer};
+
+/// Files that are sent at once, each to every peer. Others wait.
+const PUSHES_AT_ONCE: usize = 16;
+/// How often a peer is tried in a row without progress.
+const ATTEMPTS: u32 = 5;
+/// The pauses between those attempts. Together, they last about as long as an election.
+const PUSH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
+/// How long a peer may accept no data and give no answer: at the end, it flushes up to a gibibyte.
+const PEER_PATIENCE: Duration = Duration::from_secs(20);
+/// How often progress is checked.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// The statuses of a peer if another transfer was faster, if only a part arrived, or if it cannot answer now.
+const TRY_AGAIN: [StatusCode; 5] = [
+    StatusCode::ACCEPTED,
+    StatusCode::BAD_REQUEST,
+    StatusCode::CONFLICT,
+    StatusCode::UNPROCESSABLE_ENTITY,
+    StatusCode::SERVICE_UNAVAILABLE,
+];
+
+/// Sends the files of one kind to peers; clones share their state.
+#[derive(Clone, Debug)]
+pub(crate) struct Pushes {
+    store: Store,
+    peers: Pacemakers,
+    slots: Arc<Semaphore>,
+}
+
+/// Why a file is not on a majority.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PushError {
+    /// Too few voters could be reached, or had room.
+    #[error("{stored} of {voters} pacemakers have stored it, which is not a majority")]
+    NoMajority {
+        /// The voters that have the file.
+        stored: usize,
+        /// All voters.
+        voters: usize,
+    },
+    /// The content of this pacemaker's copy is wrong.
+    #[error("it is damaged here; upload it again")]
+    Damaged,
+}
+
+/// Why a peer does not have the file.
+#[derive(Debug, thiserror::Error)]
+enum PeerError {
+    /// There was no connection, or it was interrupted.
+    #[error("could not reach the peer")]
+    Unreachable(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// The peer has stopped accepting data.
+    #[error("the peer stopped accepting data")]
+    Stalled,
+    /// The peer does not have the whole file after the transfer.
+    #[error("the peer answered {0}")]
+    Answer(StatusCode),
+    /// The file cannot be read here.
+    #[error("could not read the file")]
+    Unreadable,
+}
+
+impl PeerError {
+    /// True if trying again is useless.
+    fn is_final(&self) -> bool {
+        match self {
+            Self::Unreachable(_) | Self::Stalled => false,
+            Self::Answer(status) => !TRY_AGAIN.contains(status),
+            Self::Unreadable => true,
+        }
+    }
+
+    /// True if the file may be damaged here.
+    fn is_doubt(&self) -> bool {
+        matches!(
+            self,
+            Self::Answer(StatusCode::UNPROCESSABLE_ENTITY) | Self::Unreadable
+        )
+    }
+}
+
+impl Pushes {
+    /// Sends files from `store`.
+    pub(super) fn new(store: Store, peers: Pacemakers) -> Self {
+        Self {
+            store,
+            peers,
+            slots: Arc::new(Semaphore::new(PUSHES_AT_ONCE)),
+        }
+    }
+
+    /// Sends a complete and durable file to the peers, and returns when a majority of the voters has stored it.
+    pub(crate) async fn to_majority(&self, file: &PackageReference) -> Result<(), PushError> {
+        let _slot = self.slots.acquire().await;
+        let others = self.peers.group().others();
+        let pushes = others
+            .iter()
+            .map(|peer| async move { (peer.member, self.push(peer, file).await) });
+        let (stored, failures) = majority(&self.peers, pushes).await;
+        let group = self.peers.group();
+        if group.has_majority(&stored) {
+            return Ok(());
+        }
+        let is_doubtful = failures.iter().any(PeerError::is_doubt);
+        if is_doubtful && !self.store.is_sound(&file.digest, Duration::ZERO).await {
+            return Err(PushError::Damaged);
+        }
+        let voters: BTreeSet<u64> = group.voters.into_iter().flatten().collect();
+        Err(PushError::NoMajority {
+            stored: stored.intersection(&voters).count(),
+            voters: voters.len(),
+        })
+    }
+
+    async fn push(&self, peer: &Peer, file: &PackageReference) -> Result<(), PeerError> {
+        let mut arrived = 0;
+        let mut attempts = 0;
+        loop {
+            let sent = match self.arrived(peer, file).await {
+                Ok(None) => return Ok(()),
+                Ok(Some(offset)) => {
+                    if offset > arrived {
+                        (arrived, attempts) = (offset, 0);
+                    }
+                    self.send(peer, file, offset).await
+                }
+                Err(error) => Err(error),
+            };
+            let Err(error) = sent else {
+                return Ok(());
+            };
+            attempts += 1;
+            if error.is_final() || attempts >= ATTEMPTS {
+                tracing::warn!(
+                    digest = %file.digest,
+                    peer = peer.member,
+                    error = &error as &dyn std::error::Error,
+                    "could not copy a {} to a peer",
+                    self.store.kind().name
+                );
+                return Err(error);
+            }
+            let pause = PUSH_BACKOFF.wait_after(attempts);
+            tokio::time::sleep_until(Instant::now() + pause).await;
+        }
+    }
+
+    /// How much of the file a peer has; none if it has all of it.
+    async fn arrived(
+        &self,
+        peer: &Peer,
+        file: &PackageReference,
+    ) -> Result<Option<u64>, PeerError> {
+        let request = self.request(peer, Method::HEAD, file)?;
+        let answer = request.timeout(ANSWER_TIMEOUT).send().await;
+        let answer = answer.map_err(unreachable)?;
+        match answer.status() {
+            StatusCode::OK => Ok(None),
+            StatusCode::NOT_FOUND => {
+                let offset = answer.headers().get(UPLOAD_OFFSET);
+                let offset = offset.and_then(|offset| offset.to_str().ok()?.parse().ok());
+                Ok(Some(offset.unwrap_or(0)))
+            }
+            status => Err(PeerError::Answer(status)),
+        }
+    }
+
+    /// Sends a peer what it lacks.
+    async fn send(
+        &self,
+        peer: &Peer,
+        file: &PackageReference,
+        offset: u64,
+    ) -> Result<(), PeerError> {
+        let bytes = self.store.read(&file.digest, file.size, offset).await;
+        let bytes = bytes.ok().flatten().ok_or(PeerError::Unreadable)?;
+        let taken = Arc::new(AtomicU64::new(0));
+        let count = Arc::clone(&taken);
+        let bytes = bytes.inspect(move |_| {
+            count.fetch_add(1, Ordering::Relaxed);
+        });
+        let sending = self
+            .request(peer, Method::PUT, file)?
+            .header(UPLOAD_OFFSET, offset)
+            .header(UPLOAD_LENGTH, file.size)
+            .body(Body::wrap_stream(bytes))
+            .send();
+        let answer = tokio::select! {
+            answer = sending => answer.map_err(unreachable)?,
+            () = stalled(&taken) => return Err(PeerError::Stalled),
+        };
+        match answer.status() {
+            StatusCode::OK | StatusCode::CREATED => Ok(()),
+            status => Err(PeerError::Answer(status)),
+        }
+    }
+
+    fn request(
+        &self,
+        peer: &Peer,
+        method: Method,
+        file: &PackageReference,
+    ) -> Result<RequestBuilder, PeerError> {
+        let path = self.store.replica_path(&file.digest);
+        let request = self.peers.request(peer, method, &path);
+        request.map_err(|error| PeerError::Unreachable(error.into()))
+    }
+}
+
+/// Resolves when the peer has accepted no data for too long.
+async fn stalled(taken: &AtomicU64) {
+    let mut looks = tokio::time::interval(LOOK_INTERVAL);
+    let mut seen = (u64::MAX, Instant::now());
+    loop {
+        let now = looks.tick().await;
+        let count = taken.load(Ordering::Relaxed);
+        if count != seen.0 {
+            seen = (count, now);
+        } else if now.duration_since(seen.1) >= PEER_PATIENCE {
+            return;
+        }
+    }
+}
+
+fn unreachable(error: reqwest::Error) -> PeerError {
+    PeerError::Unreachable(error.without_url().into())
+}
+
+#[cfg(test)]
+mod tests;

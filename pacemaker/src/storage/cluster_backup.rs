@@ -1,0 +1,86 @@
+//! Backups of the cluster itself, as tar archives.
+//!
+//! ```text
+//! cluster.json        the format, the time, and the cluster's authority
+//! state               a snapshot of the replicated state
+//! packages/DIGEST     code, and the backups of services that pacemakers keep
+//! missing.json        the packages that no pacemaker had; as the last file, it shows that the archive is complete
+//! ```
+//! `write` creates one on a running pacemaker, `schedule` puts them into the bucket, and `read` checks and restores
+//! one. The authority's key opens every secret in the state, so in a bucket it is locked with a passphrase.
+
+mod read;
+mod schedule;
+mod write;
+
+use std::io;
+
+use argon2::Argon2;
+use common::digest::Digest;
+use common::secret::Secret;
+use common::time::Timestamp;
+use pacemaker_core::records::cluster::LockedKey;
+use serde::{Deserialize, Serialize};
+
+pub use self::read::{BackupError, ClusterBackup};
+pub(crate) use self::schedule::ScheduledBackups;
+pub(crate) use self::write::BackupWriter;
+use crate::auth::authority::Authority;
+use crate::auth::passwords::same_everywhere;
+use crate::auth::random::random_key;
+use crate::auth::sealing::Sealer;
+
+/// The format that this version of `pm` writes and reads.
+const FORMAT: u32 = 1;
+const INDEX: &str = "cluster.json";
+const STATE: &str = "state";
+const PACKAGES: &str = "packages/";
+const MISSING: &str = "missing.json";
+/// The name under which the authority's key is sealed.
+const KEY: &str = "PM_AUTHORITY";
+
+/// The first file of a backup.
+#[derive(Debug, Serialize, Deserialize)]
+struct BackupIndex {
+    format: u32,
+    at: Timestamp,
+    /// The authority's certificate, in PEM.
+    certificate: String,
+    key: AuthorityKey,
+    /// Shows that nobody who can only write to the bucket has changed the state, for example to add a token.
+    signature: Secret,
+}
+
+/// The authority's key as a backup contains it.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum AuthorityKey {
+    Plain(Secret),
+    Locked(LockedKey),
+}
+
+/// Locks the authority's key with a passphrase. Blocks.
+pub(crate) fn lock(authority: &Authority, passphrase: &Secret) -> io::Result<LockedKey> {
+    let salt = random_key().ok_or_else(|| io::Error::other("could not generate a salt"))?;
+    let key = sealer_of(passphrase, &salt)?.seal(KEY, &authority.key_pem());
+    Ok(LockedKey { salt, key })
+}
+
+/// Derives a key with Argon2id. The costs are part of the format, so they do not follow the library's defaults.
+fn sealer_of(passphrase: &Secret, salt: &str) -> io::Result<Sealer> {
+    let failed = |error: argon2::Error| io::Error::other(error.to_string());
+    let mut key = [0; 32];
+    let costs = argon2::Params::new(64 * 1024, 3, 1, Some(key.len())).map_err(failed)?;
+    Argon2::new(argon2::Algorithm::Argon2id, argon2::Version::V0x13, costs)
+        .hash_password_into(
+            same_everywhere(passphrase).as_bytes(),
+            salt.as_bytes(),
+            &mut key,
+        )
+        .map_err(failed)?;
+    Ok(Sealer::new(Digest::of(&key).as_str()))
+}
+
+fn signature(authority: &Authority, state: &Digest) -> Secret {
+    Sealer::new(&authority.key_pem()).password(&format!("a backup with the state {state}"))
+}

@@ -1,0 +1,239 @@
+//! Checks a backup of the cluster, and turns it into the data directory of a pacemaker.
+
+use std::collections::BTreeSet;
+use std::io::{self, Read, Write as _};
+use std::path::Path;
+
+use common::digest::{Digest, Hasher};
+use common::id::NodeId;
+use common::node::{Node, NodeDescription};
+use common::secret::Secret;
+use common::time::{Span, Timestamp};
+use pacemaker_client::tls::wall_clock;
+
+use super::{
+    AuthorityKey, BackupIndex, FORMAT, INDEX, KEY, MISSING, PACKAGES, STATE, sealer_of, signature,
+};
+use crate::auth::authority::{Authority, AuthorityError};
+use crate::raft::StateCopy;
+use crate::storage::blobs::package_path;
+
+/// The largest file that is read into memory. The state of a thousand applications has a few megabytes.
+const SMALL_FILE_MAX_BYTES: u64 = 1 << 30;
+/// How much of a package is read at once.
+const PIECE_BYTES: usize = 128 * 1024;
+
+/// A complete backup whose checksums are right.
+#[derive(Debug)]
+pub struct ClusterBackup {
+    index: BackupIndex,
+    state: StateCopy,
+    /// The digest of the file with the state.
+    digest: Digest,
+    missing: BTreeSet<Digest>,
+}
+
+/// Why a backup cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum BackupError {
+    /// It is some other file.
+    #[error(
+        "the file is not a backup from `pm cluster backup`; if you have compressed it, unpack it first"
+    )]
+    NotABackup,
+    /// A newer `pm` wrote it.
+    #[error(
+        "the backup has format {0}, but this version of pm reads format {FORMAT}: use a newer pm"
+    )]
+    Format(u64),
+    /// It ends too early.
+    #[error("the backup is incomplete")]
+    Incomplete,
+    /// A package has other bytes than it should.
+    #[error("the backup is damaged: package {0} has the wrong checksum")]
+    Damaged(Digest),
+    /// The passphrase does not open the authority's key.
+    #[error("the passphrase is wrong")]
+    Passphrase,
+    /// The state is not the one that the cluster signed.
+    #[error("the backup was changed after it was made")]
+    Changed,
+    /// The authority's certificate or key is damaged.
+    #[error(transparent)]
+    Authority(#[from] AuthorityError),
+    /// Reading or writing failed, or the state cannot be read.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl ClusterBackup {
+    /// Reads and checks a whole backup. With the `directory` of a pacemaker, also stores its packages there. Blocks.
+    ///
+    /// # Errors
+    /// If it is not a complete, undamaged backup, or a package cannot be written.
+    pub fn read(input: impl Read, directory: Option<&Path>) -> Result<Self, BackupError> {
+        let mut archive = tar::Archive::new(input);
+        let mut files = archive.entries()?;
+        let index = read_index(files.next())?;
+        let state = small_file(files.next(), STATE)?;
+        let (digest, state) = (Digest::of(&state), StateCopy::decode(&state)?);
+        let mut expected: BTreeSet<Digest> = state.state().packages().keys().cloned().collect();
+        let last = loop {
+            let file = files.next().ok_or(BackupError::Incomplete)?;
+            let mut file = file.map_err(|_| BackupError::Incomplete)?;
+            let name = String::from_utf8_lossy(&file.path_bytes()).into_owned();
+            let Some(package) = name.strip_prefix(PACKAGES) else {
+                break file;
+            };
+            let package = package
+                .parse()
+                .ok()
+                .and_then(|digest: Digest| expected.take(&digest));
+            let size = file.size();
+            copy_package(
+                &mut file,
+                package.ok_or(BackupError::Changed)?,
+                size,
+                directory,
+            )?;
+        };
+        let missing = serde_json::from_slice(&small_file(Some(Ok(last)), MISSING)?);
+        let missing: BTreeSet<Digest> = missing.map_err(|_| BackupError::Incomplete)?;
+        if missing != expected {
+            return Err(BackupError::Incomplete);
+        }
+        Ok(Self {
+            index,
+            state,
+            digest,
+            missing,
+        })
+    }
+
+    /// The ID of the cluster.
+    #[must_use]
+    pub fn cluster(&self) -> String {
+        self.state.state().cluster_id()
+    }
+
+    /// When the backup was made.
+    #[must_use]
+    pub fn made(&self) -> Timestamp {
+        self.index.at
+    }
+
+    /// The nodes at that time.
+    #[must_use]
+    pub fn nodes(&self) -> Vec<Node> {
+        self.state.state().nodes()
+    }
+
+    /// How long the certificate of a node is valid.
+    #[must_use]
+    pub fn certificate_ttl(&self) -> Span {
+        self.state.state().settings().certificate_ttl
+    }
+
+    /// The number of packages that no pacemaker could provide.
+    #[must_use]
+    pub fn missing_packages(&self) -> usize {
+        self.missing.len()
+    }
+
+    /// True if restoring it needs a passphrase.
+    #[must_use]
+    pub fn is_locked(&self) -> bool {
+        matches!(self.index.key, AuthorityKey::Locked(_))
+    }
+
+    /// Opens the cluster's authority, and checks that it has signed the state. Blocks.
+    ///
+    /// # Errors
+    /// If the passphrase is wrong, or the backup was changed.
+    pub fn authority(&self, passphrase: Option<&Secret>) -> Result<Authority, BackupError> {
+        let key = match (&self.index.key, passphrase) {
+            (AuthorityKey::Plain(key), _) => key.reveal().to_owned(),
+            (AuthorityKey::Locked(locked), Some(passphrase)) => {
+                sealer_of(passphrase, &locked.salt)?
+                    .open(KEY, &locked.key.0)
+                    .map_err(|_| BackupError::Passphrase)?
+            }
+            (AuthorityKey::Locked(_), None) => return Err(BackupError::Passphrase),
+        };
+        let authority = Authority::from_pem(&self.index.certificate, &key)?;
+        if signature(&authority, &self.digest) != self.index.signature {
+            return Err(BackupError::Changed);
+        }
+        Ok(authority)
+    }
+
+    /// Completes the `directory` that [`read`](Self::read) has filled, for a machine that becomes a new node and the
+    /// only pacemaker. Returns its number. Blocks.
+    ///
+    /// # Errors
+    /// If the directory cannot be written.
+    pub async fn restore(
+        self,
+        directory: &Path,
+        machine: &NodeDescription,
+    ) -> Result<NodeId, BackupError> {
+        Ok(self.state.found(directory, machine, wall_clock()).await?)
+    }
+}
+
+type NextFile<'a, R> = Option<io::Result<tar::Entry<'a, R>>>;
+
+fn read_index<R: Read>(file: NextFile<'_, R>) -> Result<BackupIndex, BackupError> {
+    let text = small_file(file, INDEX).map_err(|_| BackupError::NotABackup)?;
+    let index: serde_json::Value =
+        serde_json::from_slice(&text).map_err(|_| BackupError::NotABackup)?;
+    match index["format"].as_u64() {
+        Some(format) if format != u64::from(FORMAT) => Err(BackupError::Format(format)),
+        Some(_) | None => serde_json::from_value(index).map_err(|_| BackupError::NotABackup),
+    }
+}
+
+fn small_file<R: Read>(file: NextFile<'_, R>, name: &str) -> Result<Vec<u8>, BackupError> {
+    let file = file
+        .and_then(Result::ok)
+        .filter(|file| *file.path_bytes() == *name.as_bytes());
+    let file = file.ok_or(BackupError::Incomplete)?;
+    let (size, mut bytes) = (file.size(), Vec::new());
+    file.take(SMALL_FILE_MAX_BYTES).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 != size {
+        return Err(BackupError::Incomplete);
+    }
+    Ok(bytes)
+}
+
+fn copy_package(
+    input: &mut impl Read,
+    digest: Digest,
+    size: u64,
+    directory: Option<&Path>,
+) -> Result<(), BackupError> {
+    let path = directory.map(|directory| package_path(directory, &digest));
+    let folder = path.as_deref().and_then(Path::parent);
+    folder.map(host::create_private_directory).transpose()?;
+    let mut output = path.as_deref().map(host::create_private).transpose()?;
+    let (mut hasher, mut piece, mut length) = (Hasher::default(), vec![0; PIECE_BYTES], 0);
+    while let count @ 1.. = input.read(&mut piece)? {
+        hasher.update(&piece[..count]);
+        length += count as u64;
+        if let Some(output) = &mut output {
+            output.write_all(&piece[..count])?;
+        }
+    }
+    if length != size {
+        return Err(BackupError::Incomplete);
+    }
+    if hasher.finish() != digest {
+        return Err(BackupError::Damaged(digest));
+    }
+    if let Some((output, folder)) = output.zip(folder) {
+        output.sync_all()?;
+        host::sync_directory(folder)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,226 @@
+//! Keeps a second copy of the logs of instances, so that they outlive their machine.
+//!
+//! Pacemakers pull, and each works out for itself which hearts it copies, so nothing is recorded or agreed. They hold
+//! the copies because they may read all logs anyway, while a heart must not see the output of other hearts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::time::Duration;
+
+use common::api::instances::HEART_LOG;
+use common::api::logs::{HEART_LIST, LOG_TIMES, LogList, LogListQuery, LogOwner, TIMES_MAX};
+use common::id::{InstanceId, NodeId};
+use common::node::{Node, NodeState, Role};
+use common::time::Timestamp;
+use futures_util::{StreamExt as _, stream};
+use host::{error_chain, remove_if_present};
+use logs::{Chunk, StoredLog};
+use pacemaker_client::tls::wall_clock;
+use pacemaker_client::{LogChunk, LogPosition};
+use reqwest::{RequestBuilder, Response, StatusCode};
+use tokio::time::{Instant, MissedTickBehavior};
+use tokio_util::sync::CancellationToken;
+
+use super::InstanceLogs;
+use crate::consensus::peer_requests::ANSWER_TIMEOUT;
+use crate::raft::Proposer;
+
+/// The time between two rounds, and so the output that a lost machine takes with it.
+const COPY_INTERVAL: Duration = Duration::from_secs(5);
+/// The time between two checks of the limits.
+const TIDY_INTERVAL: Duration = Duration::from_secs(60);
+/// The pieces of one log per round, up to 16 MiB, so that a flood does not hold up the other logs.
+const PIECES_PER_ROUND: usize = 64;
+/// The hearts that are copied at the same time.
+const HEARTS_AT_ONCE: usize = 16;
+
+/// The progress of copying one heart's logs.
+#[derive(Debug, Default)]
+struct CopyProgress {
+    /// The logs of instances that were removed before this time are complete.
+    since: Timestamp,
+    /// The copies themselves do not tell, because the limits may remove them.
+    offsets: BTreeMap<InstanceId, u64>,
+    /// A failure is logged once, not in every round.
+    has_failed: bool,
+}
+
+/// The pacemaker that copies a heart's logs; none if there is none on another machine.
+fn copier(heart: NodeId, pacemakers: impl Iterator<Item = u64>) -> Option<u64> {
+    let others: Vec<u64> = pacemakers.filter(|member| *member != heart.0).collect();
+    let index = heart.0.checked_rem(others.len() as u64)?;
+    others.get(usize::try_from(index).ok()?).copied()
+}
+
+impl InstanceLogs {
+    /// Copies new output until `stop`.
+    pub(crate) async fn copy(self, proposer: Proposer, stop: CancellationToken) {
+        let mut interval = tokio::time::interval(COPY_INTERVAL);
+        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut progress = BTreeMap::new();
+        let mut tidied = Instant::now();
+        let rounds = async {
+            loop {
+                interval.tick().await;
+                progress = self.round(std::mem::take(&mut progress)).await;
+                if tidied.elapsed() >= TIDY_INTERVAL && self.copies.is_dir() {
+                    tidied = Instant::now();
+                    if let Err(error) = self.tidy(&proposer).await {
+                        tracing::warn!(%error, "could not remove old copies of logs");
+                    }
+                }
+            }
+        };
+        stop.run_until_cancelled(rounds).await.unwrap_or(());
+    }
+
+    async fn round(
+        &self,
+        mut before: BTreeMap<NodeId, CopyProgress>,
+    ) -> BTreeMap<NodeId, CopyProgress> {
+        let group = self.pacemakers.group();
+        let mut hearts = self.nodes_with(Role::Heart);
+        hearts.retain(|heart| copier(heart.id, group.members.keys().copied()) == Some(group.me));
+        let copy = |heart: Node| {
+            let mut progress = before.remove(&heart.id).unwrap_or_default();
+            async move {
+                if !matches!(heart.state, NodeState::Down | NodeState::Stopped) {
+                    let failure = self.copy_heart(&heart, &mut progress).await.err();
+                    if let Some(error) = failure.as_ref().filter(|_| !progress.has_failed) {
+                        let (node, error) = (heart.id.0, error_chain(error));
+                        tracing::warn!(node, %error, "could not copy the logs of a node's instances");
+                    }
+                    progress.has_failed = failure.is_some();
+                }
+                (heart.id, progress)
+            }
+        };
+        let copies = stream::iter(hearts).map(copy);
+        copies.buffer_unordered(HEARTS_AT_ONCE).collect().await
+    }
+
+    async fn copy_heart(&self, heart: &Node, progress: &mut CopyProgress) -> io::Result<()> {
+        let query = LogListQuery {
+            since: progress.since,
+        };
+        // An older heart cannot list its logs.
+        let Some(answer) = send(self.get(heart, HEART_LIST.path)?.query(&query)).await? else {
+            return Ok(());
+        };
+        let mut list: LogList = answer.json().await.map_err(io::Error::other)?;
+        self.replica.read(|state| {
+            let exists = |owner: &LogOwner| state.applications().contains_key(&owner.application);
+            list.logs.retain(|(owner, _)| exists(owner));
+        });
+        let listed: BTreeSet<_> = list.logs.iter().map(|(owner, _)| owner.instance).collect();
+        progress
+            .offsets
+            .retain(|instance, _| listed.contains(instance));
+        let mut is_complete = true;
+        for (mut owner, length) in list.logs {
+            owner.node = Some(heart.id);
+            let offset = progress.offsets.entry(owner.instance).or_default();
+            if *offset < length {
+                is_complete &= self.copy_log(heart, &owner, offset, length).await?;
+            }
+        }
+        if is_complete {
+            progress.since = list.next;
+        }
+        Ok(())
+    }
+
+    /// Continues a copy from `offset`. True if it has reached `length`, or the original is gone.
+    async fn copy_log(
+        &self,
+        heart: &Node,
+        owner: &LogOwner,
+        offset: &mut u64,
+        length: u64,
+    ) -> io::Result<bool> {
+        let place = StoredLog::place(&self.copies, owner);
+        *offset = blocking(move || logs::length(&place)).await?.max(*offset);
+        for _ in 0..PIECES_PER_ROUND {
+            if *offset >= length {
+                return Ok(true);
+            }
+            let request = self.get(heart, &HEART_LOG.path_to(&owner.instance))?;
+            let request = request
+                .query(&[("after", *offset)])
+                .header(LOG_TIMES, TIMES_MAX);
+            let Some(answer) = send(request).await? else {
+                return Ok(true);
+            };
+            let piece = LogChunk::read(answer, LogPosition::After(*offset)).await;
+            let piece = piece.map_err(io::Error::other)?;
+            if piece.bytes.is_empty() {
+                return Ok(true);
+            }
+            let chunk = Chunk {
+                next_offset: piece.next_offset.max(piece.bytes.len() as u64),
+                bytes: piece.bytes.into(),
+            };
+            let (root, owner) = (self.copies.clone(), owner.clone());
+            blocking(move || logs::append_to_copy(&root, &owner, &chunk, &piece.times)).await?;
+            *offset = piece.next_offset;
+        }
+        Ok(*offset >= length)
+    }
+
+    fn get(&self, heart: &Node, path: &str) -> io::Result<RequestBuilder> {
+        self.nodes.get(heart, path).map_err(io::Error::other)
+    }
+
+    /// Applies the limits, and removes the copies of deleted applications.
+    async fn tidy(&self, proposer: &Proposer) -> io::Result<()> {
+        let root = self.copies.clone();
+        let places = blocking(move || StoredLog::places(&root)).await?;
+        // A state that is behind would lack applications that exist.
+        let is_current = proposer.is_led() && proposer.barrier().await.is_ok();
+        let known: BTreeSet<_> = self
+            .replica
+            .read(|state| state.applications().keys().copied().collect());
+        let root = self.copies.clone();
+        blocking(move || {
+            let mut copies: Vec<_> = places.into_iter().filter_map(StoredLog::at).collect();
+            let is_deleted =
+                |copy: &mut StoredLog| is_current && !known.contains(&copy.owner.application);
+            for copy in copies.extract_if(.., is_deleted) {
+                remove_if_present(&root.join(copy.owner.application.to_string()))?;
+            }
+            logs::enforce_retention(&copies, wall_clock(), logs::disk_share(&root))
+        })
+        .await
+    }
+}
+
+/// The successful response; none for 404.
+async fn send(request: RequestBuilder) -> io::Result<Option<Response>> {
+    let response = request.timeout(ANSWER_TIMEOUT).send().await;
+    match response.and_then(Response::error_for_status) {
+        Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Ok(None),
+        response => response.map(Some).map_err(io::Error::other),
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(io::Error::other)?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_is_never_on_the_machine_of_its_original() {
+        let copiers = [1, 2, 3, 4, 5, 6].map(|heart| copier(NodeId(heart), 1..=3));
+
+        assert_eq!(copiers, [3, 1, 2, 2, 3, 1].map(Some));
+        assert_eq!(copier(NodeId(1), 1..=1), None);
+        assert_eq!(copier(NodeId(2), 1..=1), Some(1));
+    }
+}

@@ -1,0 +1,205 @@
+//! Asks the nodes for their part of a search.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::time::Duration;
+
+use common::api::logs::{HEART_SEARCH, LogEntry, LogSearch, NodeLogSearch, ROUTER_SEARCH};
+use common::id::{ApplicationId, NodeId};
+use common::instance::GONE_INSTANCES_KEPT;
+use common::node::{Node, Role};
+use common::time::Span;
+use futures_util::future::ready;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use pacemaker_client::{LogEntries, log_entries};
+use reqwest::{Method, RequestBuilder, StatusCode};
+use tokio::time::timeout;
+
+use super::InstanceLogs;
+use super::merge::{NodeAnswer, merge};
+use crate::consensus::peer_requests::REPLICA_LOG_SEARCH;
+
+/// The time in which a node must accept a search. It answers before it begins to read.
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The nodes that are asked at the same time.
+const ASKED_AT_ONCE: usize = 64;
+/// The time before and after a request in which output may belong to it: clocks differ, and programs buffer.
+const REQUEST_MARGIN: Span = Span::seconds(1);
+
+/// A node's answer, or why there is none, phrased to follow its name.
+type Reply = Result<LogEntries, &'static str>;
+
+/// The answers to a search, and what is missing.
+#[derive(Default)]
+struct Answers {
+    all: Vec<NodeAnswer>,
+    warnings: Vec<String>,
+}
+
+impl InstanceLogs {
+    /// The lines that match a search, oldest first.
+    pub(crate) fn search(
+        self,
+        application: ApplicationId,
+        search: LogSearch,
+    ) -> BoxStream<'static, LogEntry> {
+        let asked = NodeLogSearch {
+            application,
+            search,
+            except: BTreeSet::new(),
+        };
+        let entries = async move {
+            let tail = asked.search.tail;
+            let answers = if asked.search.requests {
+                self.ask_routers(&asked).await
+            } else {
+                self.ask_hearts(asked).await
+            };
+            merge(answers.all, answers.warnings, tail).await
+        };
+        stream::once(entries).flatten().boxed()
+    }
+
+    /// The output at the time of a request, and then the request. If it reached no instance, this is the output of all
+    /// instances of its type. If it is not found, the error has the warnings, each after a semicolon.
+    pub(crate) async fn around_request(
+        self,
+        application: ApplicationId,
+        id: &str,
+    ) -> Result<BoxStream<'static, LogEntry>, String> {
+        let lookup = LogSearch {
+            requests: true,
+            grep: Some(format!(" id={id}")),
+            ..LogSearch::default()
+        };
+        let mut found = self.clone().search(application, lookup);
+        let mut warnings = String::new();
+        let line = loop {
+            match found.next().await {
+                Some(LogEntry::Line(line)) => {
+                    if line
+                        .request
+                        .as_ref()
+                        .is_some_and(|request| request.request_id == id)
+                    {
+                        break line;
+                    }
+                }
+                Some(LogEntry::Warning { warning }) => warnings.extend(["; ", &warning]),
+                None => return Err(warnings),
+            }
+        };
+        let duration = line
+            .request
+            .as_ref()
+            .map_or(0, |request| request.duration_us);
+        let during = LogSearch {
+            since: Some(
+                line.time
+                    .before(Span(duration / 1000))
+                    .before(REQUEST_MARGIN),
+            ),
+            until: Some(line.time.after(REQUEST_MARGIN)),
+            instance: line.instance,
+            instance_type: line.instance_type.clone(),
+            ..LogSearch::default()
+        };
+        let request = stream::once(ready(LogEntry::Line(line)));
+        Ok(self.search(application, during).chain(request).boxed())
+    }
+
+    async fn ask_routers(&self, asked: &NodeLogSearch) -> Answers {
+        let mut answers = Answers::default();
+        for (node, reply) in self.ask_all(Role::Router, ROUTER_SEARCH.path, asked).await {
+            let name = node.description.name;
+            match reply {
+                Ok(entries) => answers.all.push(NodeAnswer::new(name, entries)),
+                Err(why) => answers
+                    .warnings
+                    .push(format!("{name} {why}: its requests are missing")),
+            }
+        }
+        answers
+    }
+
+    /// Asks all hearts, because the state remembers only the last instances. Copies stand in for those that do not
+    /// answer or have left the cluster.
+    async fn ask_hearts(&self, mut asked: NodeLogSearch) -> Answers {
+        let mut answers = Answers::default();
+        for (node, reply) in self.ask_all(Role::Heart, HEART_SEARCH.path, &asked).await {
+            let name = node.description.name;
+            match reply {
+                Ok(entries) => {
+                    asked.except.insert(node.id);
+                    answers.all.push(NodeAnswer::new(name, entries));
+                }
+                Err(why) if self.may_have_run(asked.application, node.id) => {
+                    let rest = "only the lines that were copied to another machine are shown";
+                    answers.warnings.push(format!("{name} {why}: {rest}"));
+                }
+                Err(_) => {}
+            }
+        }
+        let others = self
+            .pacemakers
+            .group()
+            .others()
+            .into_iter()
+            .map(async |peer| {
+                let request = self
+                    .pacemakers
+                    .request(&peer, Method::POST, REPLICA_LOG_SEARCH);
+                (peer.member, send(request.ok(), &asked).await)
+            });
+        for (member, reply) in futures_util::future::join_all(others).await {
+            let name = format!("the copies on node {member}");
+            match reply {
+                Ok(entries) => answers.all.push(NodeAnswer::new(name, entries)),
+                Err(why) => answers.warnings.push(format!(
+                    "node {member} {why}: its copies of the logs of lost machines are missing"
+                )),
+            }
+        }
+        let own = log_entries(self.search_copies(asked));
+        answers
+            .all
+            .push(NodeAnswer::new("this pacemaker's copies".to_owned(), own));
+        answers
+    }
+
+    async fn ask_all(&self, role: Role, path: &str, asked: &NodeLogSearch) -> Vec<(Node, Reply)> {
+        let ask = |node: Node| async move {
+            let request = self.nodes.request(&node, Method::POST, path);
+            (node, send(request.ok(), asked).await)
+        };
+        let replies = stream::iter(self.nodes_with(role)).map(ask);
+        replies.buffered(ASKED_AT_ONCE).collect().await
+    }
+
+    /// False if the state shows that the application never had an instance on this node.
+    fn may_have_run(&self, application: ApplicationId, node: NodeId) -> bool {
+        self.replica.read(|state| {
+            let gone = state.applications().get(&application).map(|one| &one.gone);
+            let mut live = state.instances().values();
+            gone.is_some_and(|gone| {
+                gone.len() >= GONE_INSTANCES_KEPT || gone.iter().any(|gone| gone.node == node)
+            }) || live.any(|instance| instance.application == application && instance.node == node)
+        })
+    }
+}
+
+async fn send(request: Option<RequestBuilder>, asked: &NodeLogSearch) -> Reply {
+    const SILENT: &str = "does not answer";
+    let sent = timeout(ACCEPT_TIMEOUT, request.ok_or(SILENT)?.json(asked).send());
+    let Ok(Ok(response)) = sent.await else {
+        return Err(SILENT);
+    };
+    match response.status() {
+        StatusCode::OK => Ok(log_entries(
+            response.bytes_stream().map_err(io::Error::other),
+        )),
+        StatusCode::NOT_FOUND => Err("runs an older pm, or its role is starting"),
+        _ => Err("refused the search"),
+    }
+}
